@@ -150,6 +150,9 @@ func (g *agent) start(ctx context.Context) {
 		return sparingly(ctx, func(ctx context.Context) (bool, error) { return false, g.Tasks.HealMarked(ctx) })
 	})
 	g.loop(ctx, "healing what reads have found", healPoll, func() error { return g.Recaller.HealFound(ctx) })
+	g.lead(ctx, "finishing and ending holds", time.Minute, func() error {
+		return sparingly(ctx, func(ctx context.Context) (bool, error) { return false, g.settleHolds(ctx) })
+	})
 	g.loop(ctx, "pruning the audit log", time.Hour, func() error { return g.log.Prune(ctx) })
 	for _, name := range maintenance.Names {
 		g.lead(ctx, name, taskPoll, func() error { return g.Tasks.RunIfDue(ctx, name) })
@@ -231,6 +234,7 @@ func (a *Archive) RunOnce(ctx context.Context, anyAge bool) (r Report, _ error) 
 			return err
 		}
 		healErr := env.First(own.Recaller.HealFound(ctx), own.Tasks.HealMarked(ctx))
+		holdErr := a.settleHolds(ctx)
 		if err := own.Copier.Backup(ctx, anyAge, &r); err != nil {
 			return err
 		}
@@ -247,7 +251,7 @@ func (a *Archive) RunOnce(ctx context.Context, anyAge bool) (r Report, _ error) 
 				err = env.First(err, own.Tasks.RunIfDue(ctx, name))
 			}
 		}
-		return env.First(err, healErr, own.Copier.FindLate())
+		return env.First(err, healErr, holdErr, own.Copier.FindLate())
 	})
 	r.Time = a.Env.Now()
 	return r, err

@@ -23,16 +23,18 @@ type Event = activity.Event
 // EventKinds are the kinds of events.
 var EventKinds = []string{
 	activity.Recall, activity.Release, activity.Heal, activity.Accept, activity.Undelete, activity.Copy,
-	activity.Verify, activity.Delete, activity.Pause, activity.Resume, activity.Policy,
+	activity.Verify, activity.Delete, activity.Pause, activity.Resume, activity.Policy, activity.Hold, activity.Lift,
 }
 
 var (
 	// controlKinds are the kinds that move no data, and so are no part of a bill.
-	controlKinds = []string{activity.Pause, activity.Resume, activity.Policy}
+	controlKinds = []string{activity.Pause, activity.Resume, activity.Policy, activity.Hold, activity.Lift}
 	// The events of these kinds never have the field.
 	kindsWithoutPath        = []string{activity.Copy, activity.Verify, activity.Pause, activity.Resume, activity.Policy}
-	kindsWithoutDestination = []string{activity.Release, activity.Accept, activity.Undelete, activity.Policy}
-	kindsWithoutUser        = []string{activity.Policy}
+	kindsWithoutDestination = []string{
+		activity.Release, activity.Accept, activity.Undelete, activity.Policy, activity.Hold, activity.Lift,
+	}
+	kindsWithoutUser = []string{activity.Policy}
 )
 
 // LogQuery selects events. The zero value selects all.
@@ -106,7 +108,7 @@ type LogSum struct {
 }
 
 // SumLog adds up the events of a query. by has some of month, user, group, project and
-// destination. Pauses and edits of the policy are left out.
+// destination. Pauses, holds and edits of the policy are left out.
 func (a *Archive) SumLog(ctx context.Context, q LogQuery, by []string) (_ []LogSum, lost int64, _ error) {
 	type key struct {
 		month, destination, kind string

@@ -305,7 +305,7 @@ func (o *op) setACLIn(s *inodeEdit, name string, a acl, flags uint32) error {
 		}
 		return nil
 	}
-	if in.Flags&format.InodeRetention != 0 {
+	if isRetained(in) {
 		return syscall.EPERM
 	}
 	if name == accessACL && a != nil {

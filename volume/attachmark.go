@@ -62,7 +62,7 @@ func (m *markOp) attach(s *inodeEdit, a *Attachment, resume bool) error {
 		}
 	}
 	// The last overwrites of a dead owner are in the file, but not in its version.
-	s.data = marked && s.in.OfflineBlocks == 0 && s.in.Flags&format.InodeRetention == 0
+	s.data = marked && s.in.OfflineBlocks == 0 && !isRetained(&s.in)
 	if s.data {
 		s.in.DataVersion++
 	}

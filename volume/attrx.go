@@ -62,7 +62,7 @@ func checkAttrX(in *format.Inode, a *format.IocAttrX) error {
 		size > maxFileSize,
 		has(format.IocAttrBits) && !isReg(in):
 		return syscall.EINVAL
-	case in.Flags&format.InodeRetention != 0 && (!has(format.IocAttrBits) || a.Bits&format.IocAttrRetention != 0):
+	case isRetained(in) && (!has(format.IocAttrBits) || a.Bits&format.IocAttrRetention != 0):
 		return syscall.EPERM
 	}
 	return nil
@@ -72,6 +72,9 @@ func checkAttrX(in *format.Inode, a *format.IocAttrX) error {
 func (o *op) setAttrX(s *inodeEdit, a *format.IocAttrX) error {
 	in := &s.in
 	if err := checkAttrX(in, a); err != nil {
+		return err
+	}
+	if err := o.checkNotHeld(s); err != nil {
 		return err
 	}
 	if a.Mask&format.IocAttrBits != 0 && a.Bits&format.IocAttrRetention != 0 {

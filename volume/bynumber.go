@@ -100,20 +100,23 @@ func (v *Volume) SwapHiddenXattr(c *Caller, ino format.Ino, name string, old, va
 	return v.setXattr(c, ino, x)
 }
 
-// compareXattr returns EAGAIN unless an xattr has a value.
-func (o *op) compareXattr(s *inodeEdit, name string, want []byte) error {
+// valueOf returns the value of an xattr, which is empty if that is missing.
+func (o *op) valueOf(s *inodeEdit, name string) ([]byte, error) {
 	x, start, err := o.findXattr(s.lk, s.ino, name)
 	if err != nil && err != errNoAttr {
-		return err
+		return nil, err
 	}
-	got := make([]byte, x.valLen)
-	if err := o.readXattr(s.lk, s.ino, name, x, start, got); err != nil {
-		return err
-	}
-	if !bytes.Equal(got, want) {
+	value := make([]byte, x.valLen)
+	return value, o.readXattr(s.lk, s.ino, name, x, start, value)
+}
+
+// compareXattr returns EAGAIN unless an xattr has a value.
+func (o *op) compareXattr(s *inodeEdit, name string, want []byte) error {
+	got, err := o.valueOf(s, name)
+	if err == nil && !bytes.Equal(got, want) {
 		return syscall.EAGAIN
 	}
-	return nil
+	return err
 }
 
 // ReadOnline is [Volume.Read] that never waits for an agent. ESTALE if it meets offline data, or if

@@ -154,7 +154,7 @@ func (o *op) expect(dir, target *inodeEdit, name string) (format.DirentHdr, erro
 }
 
 // expectNone checks that dir can take the new name. EEXIST if it has it,
-// ENOENT if dir is itself removed, ENOTDIR if it is no directory.
+// ENOENT if dir is itself removed, ENOTDIR if it is no directory, EPERM if it is held.
 func (o *op) expectNone(dir *inodeEdit, name string) error {
 	if err := checkDir(&dir.in); err != nil {
 		return err
@@ -163,10 +163,13 @@ func (o *op) expectNone(dir *inodeEdit, name string) error {
 	if err == nil {
 		return syscall.EEXIST
 	}
-	if notFound(err) {
-		return nil
+	if !notFound(err) {
+		return err
 	}
-	return err
+	if isRetained(&dir.in) {
+		return syscall.EPERM
+	}
+	return nil
 }
 
 func checkDir(in *format.Inode) error {

@@ -19,7 +19,7 @@ func (o *op) exchangeIn(r *renaming) error {
 	if err != nil {
 		return err
 	}
-	if (r.src.in.Flags|r.dst.in.Flags)&format.InodeRetention != 0 {
+	if (r.src.in.Flags|r.dst.in.Flags|r.from.in.Flags|r.to.in.Flags)&format.InodeRetention != 0 {
 		return syscall.EPERM
 	}
 	if err := o.projects.crossBorder(r.src, r.from, r.to); err != nil {

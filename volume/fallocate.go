@@ -119,8 +119,13 @@ func (o *op) fallocateIn(
 	if err := o.checkRetention(&s.in); err != nil {
 		return err
 	}
+	if !f.keep && f.end > s.in.Size {
+		if err := o.checkNotHeld(s); err != nil {
+			return err
+		}
+	}
 	if zeroes {
-		if s.in.Flags&format.InodeRetention != 0 {
+		if isRetained(&s.in) {
 			return syscall.EPERM
 		}
 		if err := o.checkOnline(s, 0, blocksOf(s.in.Size), waitWrite); err != nil {

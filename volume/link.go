@@ -206,10 +206,10 @@ func (o *op) removeIn(dir, s *inodeEdit, name string, wantDir bool, orphans *loc
 		return syscall.ENOTDIR
 	case !wantDir && isDir(&s.in):
 		return syscall.EISDIR
+	case isRetained(&s.in), isRetained(&dir.in):
+		return syscall.EPERM
 	case isDir(&s.in) && s.in.Size != 0:
 		return syscall.ENOTEMPTY
-	case s.in.Flags&format.InodeRetention != 0:
-		return syscall.EPERM
 	}
 	if err := o.marks.checkLastName(s); err != nil {
 		return err

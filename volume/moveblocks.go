@@ -89,8 +89,11 @@ type moving struct {
 // doc/reference/interfaces.md#move_blocks.
 func (o *op) checkMove(m *moving) error {
 	from, to := &m.from.in, &m.to.in
+	if err := o.checkNotHeld(m.from); err != nil {
+		return err
+	}
 	switch {
-	case !m.Stage && to.Flags&format.InodeRetention != 0, o.checkRetention(from) != nil, o.checkRetention(to) != nil:
+	case !m.Stage && isRetained(to), o.checkRetention(from) != nil, o.checkRetention(to) != nil:
 		return syscall.EPERM
 	case !isAligned(m.FromOff, m.ToOff), !isAligned(m.Len) && m.FromOff+m.Len != from.Size:
 		return syscall.EINVAL
@@ -317,7 +320,7 @@ func (o *op) punchStep(s *inodeEdit, b, end, version uint64, isStage bool) (uint
 	switch {
 	case in.DataVersion != version:
 		return 0, syscall.ESTALE
-	case in.Flags&format.InodeRetention != 0 && !isStage, o.checkRetention(in) != nil:
+	case isRetained(in) && !isStage, o.checkRetention(in) != nil:
 		return 0, syscall.EPERM
 	}
 	if err := o.marks.check(s); err != nil {

@@ -14,7 +14,7 @@ import (
 // checkRetention refuses to change the data of a file under retention, unless the caller is
 // trusted to bring back the same contents.
 func (o *op) checkRetention(in *format.Inode) error {
-	if in.Flags&format.InodeRetention != 0 && !o.c.Has(CapSysAdmin) {
+	if isRetained(in) && !o.c.Has(CapSysAdmin) {
 		return syscall.EPERM
 	}
 	return nil
@@ -25,8 +25,8 @@ func (o *op) checkRetention(in *format.Inode) error {
 // archive software makes them, so a caller with CAP_SYS_ADMIN keeps the file's capabilities. The
 // caller stores the inode, and tells the kernel if the mode has changed.
 func (o *op) dropPrivileges(s *inodeEdit, isExchange bool) error {
-	isRetained := s.in.Flags&format.InodeRetention != 0 // only archive software gets here then
-	if s.in.Mode&(modeSUID|modeSGID) != 0 && !isRetained && !o.c.Has(CapFsetid) {
+	isKept := isRetained(&s.in) // only archive software gets here then
+	if s.in.Mode&(modeSUID|modeSGID) != 0 && !isKept && !o.c.Has(CapFsetid) {
 		o.killPriv(&s.in)
 	}
 	changed := s.in.Mode != s.old.Mode

@@ -228,7 +228,7 @@ func (o *op) renameIn(r *renaming) error {
 	if err != nil {
 		return err
 	}
-	if r.src.in.Flags&format.InodeRetention != 0 {
+	if isRetained(&r.src.in) || isRetained(&r.from.in) || isRetained(&r.to.in) {
 		return syscall.EPERM
 	}
 	if err := o.projects.crossBorder(r.src, r.from, r.to); err != nil {
@@ -292,7 +292,7 @@ func (o *op) checkTarget(r *renaming) (format.DirentHdr, error) {
 		err = syscall.EISDIR
 	case isDir(in) && in.Size != 0:
 		err = syscall.ENOTEMPTY
-	case in.Flags&format.InodeRetention != 0:
+	case isRetained(in):
 		err = syscall.EPERM
 	default:
 		err = o.marks.checkLastName(r.dst)

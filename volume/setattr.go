@@ -83,7 +83,7 @@ func (o *op) setattr(ino format.Ino, set *SetAttr) (Attr, error) {
 
 func (o *op) checkSetattr(s *inodeEdit, set *SetAttr) error {
 	switch in := &s.in; {
-	case in.Flags&format.InodeRetention != 0:
+	case isRetained(in):
 		return syscall.EPERM
 	case set.Valid&SetMode != 0 && in.Mode&modeType == modeLnk && o.v.acls:
 		return syscall.EOPNOTSUPP
@@ -102,7 +102,7 @@ func (o *op) checkSetattr(s *inodeEdit, set *SetAttr) error {
 // setattrIn sets all attributes but the size in the open transaction.
 func (o *op) setattrIn(s *inodeEdit, set *SetAttr) error {
 	in, now := &s.in, o.v.timestamp()
-	if in.Flags&format.InodeRetention != 0 {
+	if isRetained(in) {
 		return syscall.EPERM
 	}
 	has := func(bit uint32) bool { return set.Valid&bit != 0 }
@@ -203,7 +203,7 @@ func (o *op) setSizeIn(s *inodeEdit, size uint64) error {
 	if in.Flags&format.InodeTruncate != 0 {
 		return errAgain
 	}
-	if in.Flags&format.InodeRetention != 0 {
+	if isRetained(in) {
 		return syscall.EPERM
 	}
 	if err := o.marks.checkUnless(size >= in.Size, s); err != nil {

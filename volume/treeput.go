@@ -361,7 +361,7 @@ func (p *putting) finish(e *treecall.Entry) (format.Ino, error) {
 			return err
 		case o.v.kernelHas(ino): // only a reply can give it the mode, the owner and the ACLs
 			return syscall.EBUSY
-		case !o.c.owns(&s.in), s.in.Flags&format.InodeRetention != 0:
+		case !o.c.owns(&s.in), isRetained(&s.in):
 			return syscall.EPERM
 		}
 		if e.Flags&treecall.KeepSpecialBits != 0 {

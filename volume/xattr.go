@@ -218,6 +218,8 @@ func (v *Volume) setXattr(c *Caller, ino format.Ino, x *xattrChange) error {
 		return syscall.EINVAL
 	case x.name == format.AppendsName && x.val != nil:
 		return o.beginAppends(s)
+	case x.name == format.HeldName:
+		return o.changeHolds(s, x)
 	}
 	if err := o.lockTags(x); err != nil {
 		return err
@@ -256,7 +258,7 @@ func (o *op) setXattrIn(s *inodeEdit, x *xattrChange) error {
 	if err := o.checkAlive(s); err != nil {
 		return err
 	}
-	if s.in.Flags&format.InodeRetention != 0 && strings.HasPrefix(x.name, "user.") {
+	if isRetained(&s.in) && strings.HasPrefix(x.name, "user.") {
 		return syscall.EPERM
 	}
 	if x.name == markName {

@@ -34,7 +34,8 @@ type Event struct {
 	Bytes       int64      `json:"bytes"`
 	Failed      int64      `json:"failed,omitempty"` // the copies that a verification could not confirm
 
-	Until   time.Time `json:"until,omitzero"`    // the end of a pause
+	Until   time.Time `json:"until,omitzero"`    // the end of a pause or a hold
+	Reason  string    `json:"reason,omitempty"`  // the reason for a hold
 	Policy  string    `json:"policy,omitempty"`  // the SHA-256 of the policy after an edit
 	Removed []string  `json:"removed,omitempty"` // the lines that an edit has taken out of the policy
 	Added   []string  `json:"added,omitempty"`   // the lines that it has put in
@@ -52,6 +53,8 @@ const (
 	Delete   = "delete"
 	Pause    = "pause"
 	Resume   = "resume"
+	Hold     = "hold"
+	Lift     = "lift"   // the end of a hold
 	Policy   = "policy" // an edit of the policy
 	Repack   = "repack" // a transfer; its event is a Copy
 	Write    = "write"  // the transfer of an application that waits for space

@@ -39,6 +39,7 @@ type item struct {
 	segmentSize int64               // 0 unless its data is cut
 	isReadBack  bool                // all its segments are verified
 	isLinked    bool                // its names are hard links to an earlier object, see tree.go
+	keep        time.Duration       // the keep_deleted of its rule
 	online      *inode.OnlineReader // reads ahead for the large files of its object; may be nil
 	data        []byte              // the contents of the file, if they were read ahead
 	copy        *container.Copy     // the new copy in the object
@@ -143,6 +144,7 @@ func (r *round) plan(ctx context.Context, from *destination.Fetcher, f *inode.Fi
 // addItem gives a file a place in an object of the round.
 func (r *round) addItem(ctx context.Context, from *destination.Fetcher, f *inode.File, action action) {
 	it := &item{File: f, withData: action == writeData || action == writeEntry && needsAnchor(f, r.to)}
+	it.keep = r.dir.Policy().KeepDeleted(f.Rule)
 	it.isLinked = !it.withData && f.HasData() && hasAnchor(f, r.to)
 	if it.withData {
 		it.err = r.planData(ctx, from, it)
@@ -255,16 +257,16 @@ func (r *round) run(ctx context.Context) error {
 	return r.purpose.finish(r, cmp.Or(errs...))
 }
 
-// split sorts the items and divides them into objects. Sparse items and linked items go into
-// objects of their own kinds, and a large item has an object to itself.
+// split sorts the items and divides them into objects. Each kind has objects of its own, and a
+// large item has an object to itself.
 func (r *round) split() (batches [][]*item) {
 	slices.SortFunc(r.items, inReadingOrder)
-	for _, kind := range []struct{ isSparse, isLinked bool }{{}, {isSparse: true}, {isLinked: true}} {
+	for _, kind := range r.kinds() {
 		var last []*item
 		size := int64(0)
 		for _, it := range r.items {
 			switch {
-			case it.isSparse != kind.isSparse || it.isLinked != kind.isLinked:
+			case it.kind() != kind:
 			case it.weight() >= r.limits.size || it.segmentSize > 0:
 				// The small files before this one must not be read after it.
 				if r.purpose.reading().inOrder && last != nil {
@@ -292,6 +294,27 @@ func (r *round) split() (batches [][]*item) {
 		}
 	}
 	return batches
+}
+
+// itemKind is what the files of an object have in common. An object stays for the longest
+// keep_deleted of its files, so it has only one.
+type itemKind struct {
+	isSparse, isLinked bool
+	keep               time.Duration
+}
+
+func (it *item) kind() itemKind { return itemKind{it.isSparse, it.isLinked, it.keep} }
+
+func (r *round) kinds() (list []itemKind) {
+	for _, form := range []itemKind{{}, {isSparse: true}, {isLinked: true}} {
+		for _, it := range r.items {
+			form.keep = it.keep
+			if it.kind() == form && !slices.Contains(list, form) {
+				list = append(list, form)
+			}
+		}
+	}
+	return list
 }
 
 // inReadingOrder sorts by path, but imported files as their data lies in the source or in a copy.

@@ -197,7 +197,7 @@ func (f *File) takeAttrs(a *client.Attrs) {
 	}
 	if f.Type() == unix.S_IFREG {
 		f.Size, f.Version, f.DataVersion, f.DataSeq = a.Size, a.Version, a.Version, a.DataSeq
-		f.Online, f.Offline, f.Retention = a.Online, a.Offline, a.Retention
+		f.Online, f.Offline, f.Retention = a.Online, a.Offline, a.Retention && !f.isOnlyHeld
 	}
 }
 

@@ -53,6 +53,13 @@ const (
 
 	// RemadeMark on a directory that an undelete has made has the inode number of the deleted one.
 	RemadeMark = "scoutfs.hide.srch.archive.remade"
+
+	// HoldXattr has the record of a hold, on the top of its tree. It is no mark, so that dumps and
+	// restores keep it.
+	HoldXattr = "scoutfs.hide.srch.archive.hold"
+
+	// AppliedMark beside it says that each inode of the tree has [format.HeldName].
+	AppliedMark = "scoutfs.hide.archive.applied"
 )
 
 // First parts of the names of totals. The volume keeps them right when files are deleted.
@@ -82,6 +89,7 @@ type Marks struct {
 
 	growth         format.Growth
 	hasStagingMark bool
+	isOnlyHeld     bool // the retention flag is that of holds, which entries leave out
 
 	sums    uint64   // the version in which the archiver has first read the file with its checksums
 	leaving []string // the names of copies
@@ -167,7 +175,10 @@ func (f *File) takeMark(name, value string) bool {
 		f.Recalled = time.Unix(seconds, 0)
 	case name == PlaceMark:
 		f.Place = value
-	case name == RemadeMark, strings.HasPrefix(name, projectMark):
+	case name == format.HeldName:
+		f.isOnlyHeld = !format.Holds(value).HasOwnRetention()
+		f.Retention = f.Retention && !f.isOnlyHeld
+	case name == RemadeMark, name == AppliedMark, strings.HasPrefix(name, projectMark):
 	case strings.HasPrefix(name, stateMark), strings.HasPrefix(name, usageMark):
 		f.totals = append(f.totals, total{name, value})
 	default:

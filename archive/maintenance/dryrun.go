@@ -6,7 +6,6 @@ import (
 	"context"
 	"slices"
 
-	"scoutfs/archive/catalog"
 	"scoutfs/archive/container"
 	"scoutfs/archive/copier"
 	"scoutfs/archive/destination"
@@ -48,7 +47,10 @@ func PreviewRepack(
 		}
 		for _, t := range targets {
 			space := spill.New(e.Spill).OrMemory()
-			r := &repacker{Tasks: m, target: t, now: now, options: o, isDry: true, report: &p.Report, space: space}
+			r := &repacker{
+				Tasks: m, target: t, now: now, options: o, isDry: true, report: &p.Report, space: space,
+				held: space.NewMap(),
+			}
 			if err := env.First(r.preview(ctx), r.listsErr()); err != nil && ctx.Err() == nil {
 				e.Fail(&p.Report, "cannot repack a destination", t.name, err)
 			}
@@ -119,9 +121,16 @@ func (p *repacker) preview(ctx context.Context) error {
 	if err != nil || moved.IsEmpty() {
 		return err
 	}
-	deletesMoved := p.options.Purge && p.keepDeleted() == 0 && !p.store.Traits().VerifiesLater
-	if deletesMoved {
-		if err := p.countDeleted(ctx, moved); err != nil {
+	if p.options.Purge && p.keepTimes()[0] == 0 && !p.store.Traits().VerifiesLater {
+		h, err := p.readHistory(ctx)
+		if err != nil {
+			return err
+		}
+		deleted, err := p.notKept(ctx, h, moved, 0)
+		if err != nil {
+			return err
+		}
+		if err := p.countDeleted(ctx, deleted); err != nil {
 			return err
 		}
 	}
@@ -144,15 +153,7 @@ func (p *repacker) previewExpiry(ctx context.Context) (*doomed, error) {
 	if err != nil {
 		return nil, err
 	}
-	if p.keepDeleted() == 0 { // the base would be the dump that a real run writes
-		d := &doomed{dumps: make(map[string]*catalog.Summary), objects: unused}
-		return d, p.rescue(ctx, d, p.now.Summary, h.own)
-	}
-	base, err := p.findBase(ctx, h)
-	if err != nil || base < 0 {
-		return nil, err
-	}
-	return p.doomedBy(ctx, h, base, unused)
+	return p.expired(ctx, h, unused)
 }
 
 // countDeleted adds objects to the report, with the segments that no other head needs. A real run

@@ -88,9 +88,9 @@ func (p *repacker) usualGap() time.Duration {
 	return 2 * min(p.dir.Policy().Maintenance.DumpEvery.Duration, 30*24*time.Hour)
 }
 
-// findBase returns the index in h.own of the newest good dump that is older than keep_deleted, or
-// -1. A file that was deleted since is in that dump, or in an object that it does not cover.
-func (p *repacker) findBase(ctx context.Context, h *history) (int, error) {
+// findBase returns the index in h.own of the newest good dump that is older than keep, or -1. A
+// file that was deleted since is in that dump, or in an object that it does not cover.
+func (p *repacker) findBase(ctx context.Context, h *history, keep time.Duration) (int, error) {
 	var moments []moment
 	for _, d := range h.own {
 		if d.ID == p.now.ID || d.Seq > p.now.Seq {
@@ -100,13 +100,13 @@ func (p *repacker) findBase(ctx context.Context, h *history) (int, error) {
 	}
 	for i, age := range slices.Backward(ages(append(moments, p.present(h)), p.usualGap())) {
 		if i == len(moments) { // the survey
-			if p.keepDeleted() == 0 && p.isStored && i < len(h.own) && h.own[i].ID == p.now.ID {
+			if keep == 0 && p.isStored && i < len(h.own) && h.own[i].ID == p.now.ID {
 				return i, nil
 			}
 			continue
 		}
 		d := h.own[i]
-		if max(age, 0) < p.keepDeleted() || d.Missing > 0 && len(d.Unreadable) == 0 {
+		if max(age, 0) < keep || d.Missing > 0 && len(d.Unreadable) == 0 {
 			continue
 		}
 		_, err := catalog.ReadSummary(ctx, p.store, d.ID)
@@ -126,6 +126,8 @@ func (p *repacker) findBase(ctx context.Context, h *history) (int, error) {
 type doomed struct {
 	dumps   map[string]*catalog.Summary // keyed by ID
 	objects destination.ObjectSet
+
+	endsForeign bool // the dumps of the earlier owners have expired
 }
 
 // unused returns the objects that the survey covers and does not refer to.
@@ -163,14 +165,15 @@ func (p *repacker) expire(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	i, err := p.findBase(ctx, h)
+	d, err := p.expired(ctx, h, unused)
 	if err != nil {
 		return err
 	}
-	if err := p.deleteLeftovers(ctx, h); err != nil || i < 0 {
+	if err := p.deleteLeftovers(ctx, h); err != nil || d == nil {
 		return err
 	}
-	if list, _ := catalog.Abandonments(p.dir, p.name); len(list) > 0 { // their dumps are among the foreign ones
+	list, _ := catalog.Abandonments(p.dir, p.name) // their dumps are among the foreign ones
+	if len(list) > 0 && d.endsForeign {
 		if err := p.mayDelete(ctx); err != nil {
 			return err
 		}
@@ -178,17 +181,60 @@ func (p *repacker) expire(ctx context.Context) error {
 			return err
 		}
 	}
-	d, err := p.doomedBy(ctx, h, i, unused)
-	if err != nil {
-		return err
-	}
 	return p.delete(ctx, d)
+}
+
+// expired returns what has been unused for its keep_deleted and has no hold, or nil if no dump is
+// old enough. All dumps stay for the longest of these times, since a gap among them would give
+// wrong states for the times in it.
+func (p *repacker) expired(ctx context.Context, h *history, unused destination.ObjectSet) (*doomed, error) {
+	c, err := p.newClaims()
+	if err != nil {
+		return nil, err
+	}
+	if c.areAlike() {
+		return p.olderThanTime(ctx, h, c.times[0], unused)
+	}
+	idle := newIdleSet(p.space)
+	all := &doomed{objects: idle.objects}
+	for _, keep := range c.times {
+		if keep == heldTime { // no clock may end it
+			break
+		}
+		d, err := p.olderThanTime(ctx, h, keep, unused.Where(func(objects.Info) bool { return true }))
+		if err != nil {
+			return nil, err
+		}
+		if d == nil {
+			break
+		}
+		idle.add(d.objects, keep)
+		if keep == c.longest() {
+			all.dumps, all.endsForeign = d.dumps, true
+		}
+	}
+	return all, p.spareKept(ctx, h, idle, c)
+}
+
+// olderThanTime returns what can go if all files have the same keep_deleted, or nil.
+func (p *repacker) olderThanTime(
+	ctx context.Context, h *history, keep time.Duration, unused destination.ObjectSet,
+) (*doomed, error) {
+	if p.isDry && keep == 0 { // the base would be the dump that a real run writes
+		d := &doomed{dumps: make(map[string]*catalog.Summary), objects: unused}
+		return d, p.rescue(ctx, d, p.now.Summary, h.own)
+	}
+	i, err := p.findBase(ctx, h, keep)
+	if err != nil || i < 0 {
+		return nil, err
+	}
+	return p.doomedBy(ctx, h, i, unused)
 }
 
 // doomedBy returns the dumps and the unused objects that can go if h.own[i] is the base.
 func (p *repacker) doomedBy(ctx context.Context, h *history, i int, unused destination.ObjectSet) (*doomed, error) {
 	base, older := h.own[i], slices.Concat(h.foreign, h.own[:i])
-	d := &doomed{dumps: make(map[string]*catalog.Summary), objects: unused}
+	d := &doomed{dumps: make(map[string]*catalog.Summary), objects: unused, endsForeign: true}
 	for _, dump := range older {
 		d.dumps[dump.ID] = dump
 	}

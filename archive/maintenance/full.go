@@ -52,6 +52,10 @@ func (p *repacker) makeRoom(ctx context.Context, full error) error {
 	if err := p.rescue(ctx, d, p.now.Summary, h.own); err != nil {
 		return err
 	}
+	d.objects, err = p.notKept(ctx, h, d.objects, p.keepDeleted())
+	if err != nil {
+		return err
+	}
 	covered := destination.NewObjectSet(p.space)
 	for _, dump := range slices.Backward(h.own) {
 		if dump.Missing == 0 && checkDump(ctx, p.store, dump) == nil {

@@ -216,10 +216,12 @@ func (n needs) retain(ctx context.Context, s destination.Store) error {
 	return cmp.Or(ctx.Err(), n.space.Err())
 }
 
-// keepDeleted is how old a dump must be before those before it go. With locks it is so old that
-// theirs have run out: a dump that stays keeps all objects from being deleted.
-func (p *repacker) keepDeleted() time.Duration {
-	keep := p.dir.Policy().Maintenance.KeepDeleted.Duration
+// keepDeleted is how old a dump must be before those before it go.
+func (p *repacker) keepDeleted() time.Duration { return slices.Max(p.keepTimes()) }
+
+// withLock makes a keep_deleted so long that the locks of the dumps have run out by then: a locked
+// dump keeps all objects from being deleted.
+func (p *repacker) withLock(keep time.Duration) time.Duration {
 	if t := p.store.Traits(); t.Lock > 0 {
 		return max(keep, t.Lock) + t.Slack() + min(t.Slack(), maxSkew)
 	}

@@ -133,6 +133,7 @@ var (
 	errInUse      = errors.New("a file has no newer copy that is exact: run 'scoutfs archive run --now' while " +
 		"the file rests, and repeat the purge")
 	errLocked   = errors.New("the destination has a lock: repeat the purge after that time and keep_deleted")
+	errHeld     = errors.New("a hold keeps it: see 'scoutfs archive hold --list'")
 	errKept     = errors.New("keep_deleted keeps it: repeat the purge after that time, or lower it")
 	errUnproven = errors.New("new copies may await their read-back: repeat the purge after that")
 	errRescued  = errors.New("it is locked, or a restore needs it for a file that is unreadable or has no copy: " +
@@ -146,6 +147,8 @@ func (p *repacker) whyKept(o objects.Info) error {
 		return errCold
 	case isUsed:
 		return errInUse
+	case p.held.Has(destination.ObjectID(o.Key)):
+		return errHeld
 	case t.Lock > 0:
 		return errLocked
 	case p.keepDeleted() > 0:

@@ -38,6 +38,7 @@ type repacker struct {
 	report   *env.Report
 	space    *spill.Space // holds the lists of this destination alone
 	deleted  *spill.Map   // the objects that this repack has deleted
+	held     *spill.Map   // the unused objects that a hold keeps
 	current  *spill.Map   // see [repacker.findCurrent]
 
 	hasChanged bool // it has deleted an object, or moved a file
@@ -54,7 +55,7 @@ func (m *Tasks) repack(ctx context.Context, o Options, isStill func() error, r *
 			defer space.Close()
 			p := &repacker{
 				Tasks: m, target: t, now: d.survey, isStored: d.err == nil, options: o, isStill: isStill, report: r,
-				space: space, deleted: space.NewMap(),
+				space: space, deleted: space.NewMap(), held: space.NewMap(),
 			}
 			err := step(p, d.err)
 			if err = env.First(err, p.listsErr()); err == nil {

@@ -77,6 +77,9 @@ func NewQueued(e *container.Entry, at Spot) *Queued {
 		q.Whole.Stamped++
 	}
 	for _, x := range e.Xattrs {
+		if x.Name == inode.HoldXattr {
+			return nil
+		}
 		if !inode.IsMark(string(x.Name)) && !q.Whole.Xattrs.Add(string(x.Name), x.Value) {
 			return nil
 		}

@@ -190,7 +190,7 @@ func (m *Maker) Fill(ino format.Ino, e *container.Entry) (lost, _ error) {
 // SetXattrs goes on after a failure, and returns the first one.
 func (m *Maker) SetXattrs(ino format.Ino, e *container.Entry) (lost error) {
 	for _, x := range e.Xattrs {
-		if inode.IsMark(string(x.Name)) {
+		if inode.IsMark(string(x.Name)) || x.Name == inode.HoldXattr && !m.KeepsHolds {
 			continue
 		}
 		if err := m.env.Volume.SetXattr(ino, string(x.Name), x.Value); err != nil && lost == nil {

@@ -26,6 +26,8 @@ type Maker struct {
 	Voice  *env.Env // logs the messages about files, to the user who has asked if there is one
 	Fatal  error    // would make all other inodes fail too
 
+	KeepsHolds bool // a restore sets it; the copy of a held tree is not held
+
 	// An undelete sets these.
 	IsForUser bool
 	IsStill   func() error              // fails if a repack may have begun

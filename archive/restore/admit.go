@@ -93,7 +93,7 @@ func (u *User) limit(old *container.Entry, parent *client.Attrs) (e *container.E
 	isPrivileged := func(x container.Xattr) bool {
 		name := string(x.Name)
 		isACL := name == maker.AccessACL || name == maker.DefaultACL
-		isOfArchiver := inode.IsMark(name) || name == inode.ImportXattr
+		isOfArchiver := inode.IsMark(name) || name == inode.ImportXattr || name == inode.HoldXattr
 		return !strings.HasPrefix(name, "user.") && !isACL && !isOfArchiver
 	}
 	e.Xattrs = slices.DeleteFunc(slices.Clone(e.Xattrs), isPrivileged)

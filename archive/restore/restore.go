@@ -30,6 +30,7 @@ type rebuild struct {
 // how many of the failures only name a mixed file, of which nothing is missing.
 func (m *Restorer) Rebuild(ctx context.Context, c *catalog.Tree, r *env.Report) (mixed int64, _ error) {
 	b := &rebuild{builder: m.newBuilder(ctx, c.Timeline, r), catalog: c, dirs: dirMap{c.Space.NewMap()}}
+	b.KeepsHolds = true
 	err := b.run()
 	return b.mixed, err
 }

@@ -3,7 +3,9 @@
 package state
 
 import (
+	"errors"
 	"fmt"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -66,10 +68,37 @@ func (w *Worker) Exclusively(fn func(isStill func() error) error) error {
 			return fmt.Errorf("the administrator repacks or undeletes, try again afterwards: %w", unix.EBUSY)
 		}
 		if env.IsGone(err) {
-			return fmt.Errorf("this process was taken for dead meanwhile, try again: %w", unix.EBUSY)
+			return fmt.Errorf("a hold was placed meanwhile, or this process was taken for dead, try again: %w",
+				unix.EBUSY)
 		}
 		return err
 	})
+}
+
+// StopRepacks takes the flags of [Worker.Exclusively] away, so that a running repack deletes nothing
+// more. The next one sees all that was committed before this call.
+func (w *Worker) StopRepacks() error {
+	alive, dead, err := w.Workers()
+	for _, m := range append(alive, dead...) {
+		if m.Role != UserRole {
+			err = env.First(err, env.IgnoreGone(w.env.Volume.Remove(m.home, flag)))
+		}
+	}
+	return err
+}
+
+// ErrNotAlone says that another worker may change holds.
+var ErrNotAlone = errors.New("another process restores or changes holds")
+
+// CheckAlone fails with [ErrNotAlone] unless no other worker changes holds. Each has announced itself
+// before it looks, so two cannot both go on.
+func (w *Worker) CheckAlone() error {
+	alive, _, err := w.Workers()
+	isRival := func(m WorkerNote) bool { return m.Name != w.Name && (m.Role == HoldRole || m.Role == RestoreRole) }
+	if slices.ContainsFunc(alive, isRival) {
+		return ErrNotAlone
+	}
+	return err
 }
 
 // setFlag makes the flag, or takes up one that was left. It may exist even after an error.

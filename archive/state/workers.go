@@ -25,9 +25,14 @@ const (
 	AgentRole = "agent"
 	// UserRole is the role of an undelete that an agent does for an ordinary user.
 	UserRole = "user undelete"
+	// HoldRole is the role of the worker that places or lifts holds.
+	HoldRole = "hold"
+	// RestoreRole is the role of a restore, which applies the holds of its files.
+	RestoreRole = "restore"
 
-	// level says what this program can do. Release 0.7 has 5, and earlier ones have less.
-	level = 5
+	// level says what this program can do. Release 0.7 has oldestLevel, and earlier ones have less.
+	level       = 6
+	oldestLevel = 5
 )
 
 // WorkerInfo describes a process that works on the archive.
@@ -80,8 +85,20 @@ func (q *Queue) isAlive(m *WorkerInfo) bool {
 func (q *Queue) checkOthers() error {
 	alive, _, err := q.Workers()
 	for _, n := range alive {
-		if n.Role != "" && n.Level < level {
+		if n.Role != "" && n.Level < oldestLevel {
 			return fmt.Errorf("process %d on %s is older than release 0.7: stop it, or upgrade it to 0.7 first: %w",
+				n.PID, n.Host, text.Explained(unix.EBUSY))
+		}
+	}
+	return err
+}
+
+// CheckAllKnowHolds fails while a process works on the archive whose repack would ignore a hold.
+func (q *Queue) CheckAllKnowHolds() error {
+	alive, _, err := q.Workers()
+	for _, n := range alive {
+		if n.Role != "" && n.Level < level {
+			return fmt.Errorf("process %d on %s is too old to respect a hold: upgrade it first: %w",
 				n.PID, n.Host, text.Explained(unix.EBUSY))
 		}
 	}

@@ -50,7 +50,7 @@ If a file or an object fails, a command does the rest of its work and then exits
 		newArchiveDump(), newArchiveRepack(), newArchiveRestore(), newArchiveUndelete(), newArchiveScrub(),
 		newArchiveVersions(), newArchiveManifest(), newArchiveTestDestination(), newArchiveImport(),
 		newArchiveReconcile(), newArchiveMount(), newArchiveAccept(), newArchiveTop(), newArchiveLog(),
-		newArchivePause(), newArchiveResume(),
+		newArchivePause(), newArchiveResume(), newArchiveHold(),
 	} {
 		addJSONOption(sub, "JSON, an object on each line")
 		prepare(sub)

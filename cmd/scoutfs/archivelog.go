@@ -160,6 +160,13 @@ func describeEvent(e *archive.Event, width int) string {
 		text.SafeName(userName(e.Account())), cmp.Or(e.Cause, "-"), base(uint64(e.Bytes)))
 	subject := text.SafeName(e.Path)
 	switch {
+	case e.Kind == activity.Hold || e.Kind == activity.Lift:
+		if !e.Until.IsZero() {
+			subject += " until " + e.Until.Local().Format(time.DateTime)
+		}
+		if e.Reason != "" {
+			subject += ": " + text.SafeLine(e.Reason)
+		}
 	case e.Path != "":
 	case e.Ino != 0:
 		subject = fmt.Sprint("inode ", e.Ino)
