@@ -115,7 +115,8 @@ func (a *Archive) resolveTop(path string) (rel string, _ format.Ino, _ error) {
 	return rel, st.Ino, env.Wrap(err, "%s", text.SafeName(path))
 }
 
-// settleHolds lifts the holds that have ended, and finishes those that a kill or a restore has left.
+// settleHolds lifts the holds that have ended, and finishes those that a kill or a restore has
+// left.
 func (a *Archive) settleHolds(ctx context.Context) error {
 	list, err := hold.List(a.Env.Volume)
 	if err != nil || !slices.ContainsFunc(list, func(h hold.Hold) bool { return h.NeedsWork(a.Env.Now()) }) {

@@ -82,7 +82,7 @@ func (o *op) matchesSums(data []byte) bool {
 // isInDoubt reports whether the chunk with a block may have been overwritten by a mount that has
 // died before it could commit that. Only a mismatch is worth this question.
 func (o *op) isInDoubt(s *inodeEdit, b uint64) (bool, error) {
-	o.v.doubt.refresh()
+	o.v.doubt.refresh(o.v.log)
 	f := &o.sums
 	f.load(o, s, true)
 	f.settleOpen()

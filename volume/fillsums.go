@@ -198,10 +198,9 @@ func (f *fileSums) sweep(name string) {
 
 // removeSums removes all checksums of a file.
 func (o *op) removeSums(s *inodeEdit) error {
-	hasAny := false
 	err := o.changeFull(nil, txn.Freeing, func() error {
 		f := &o.logs[0].sums
-		hasAny = f.load(o, s, true)
+		hasAny := f.load(o, s, true)
 		if err := cmp.Or(o.checkAlive(s), f.err); err != nil || !hasAny {
 			return err
 		}

@@ -326,7 +326,7 @@ func TestCrashOfModuleIsDoubt(t *testing.T) {
 		crash.Store(new(time.Time))
 		w := newWorld(t, 2)
 		m := w.mount(mountOptions{vol: func(o *volume.Options) {
-			o.LastForeignCrash = func() time.Time { return *crash.Load() }
+			o.LastForeignCrash = func() (time.Time, error) { return *crash.Load(), nil }
 		}})
 		m.v().GiveChecksums()
 		f := &versionFile{t: t, w: w, m: m, ino: m.create(t, "f", pattern(longSize, 1)).Ino}
@@ -342,6 +342,31 @@ func TestCrashOfModuleIsDoubt(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		if f.ino = m.create(t, "later", pattern(longSize, 1)).Ino; !f.noticesRot(chunk) {
 			t.Error("a later file has no checksums")
+		}
+		m.close()
+		w.check()
+	})
+}
+
+// A search for a crash of the module that fails once must not cost the files their checksums.
+func TestFailedSearchForCrashIsRepeated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var fails atomic.Bool
+		w := newWorld(t, 2)
+		m := w.mount(mountOptions{vol: func(o *volume.Options) {
+			o.LastForeignCrash = func() (time.Time, error) {
+				if fails.Swap(false) {
+					return time.Time{}, syscall.EIO
+				}
+				return time.Time{}, nil
+			}
+		}})
+		m.v().GiveChecksums()
+		f := &versionFile{t: t, w: w, m: m, ino: m.create(t, "f", pattern(longSize, 1)).Ino}
+		fails.Store(true)
+		time.Sleep(3 * time.Minute)
+		if fails.Load() || !f.noticesRot(chunk) {
+			t.Error("no search has failed, or the file has lost its checksums")
 		}
 		m.close()
 		w.check()

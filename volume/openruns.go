@@ -154,7 +154,7 @@ func (v *Volume) quietLoop(ctx context.Context, isContinued bool) {
 		isContinued = false
 		v.work.Enter(ctx.Done())
 		v.findArchive(ctx)
-		v.doubt.refresh()
+		v.doubt.refresh(v.log)
 		v.closeOpenRuns(ctx, false)
 		v.work.Leave()
 	}

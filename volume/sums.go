@@ -4,6 +4,7 @@ package volume
 
 import (
 	"cmp"
+	"log/slog"
 	"sync/atomic"
 	"time"
 
@@ -80,22 +81,29 @@ func (f *fileSums) load(o *op, s *inodeEdit, mayWait bool) bool {
 // doubt is the time up to which the kernel module may have overwritten data in place and crashed,
 // which leaves no new data version. A file that no copy could heal then loses its checksums.
 type doubt struct {
-	lastCrash func() time.Time // may be nil
-	until     atomic.Int64     // in seconds; 0 if there is no doubt
+	lastCrash func() (time.Time, error) // may be nil
+	until     atomic.Int64              // in seconds; 0 if there is no doubt
+	isUnknown atomic.Bool               // the last search for a crash has failed
 }
 
-func (d *doubt) refresh() {
+func (d *doubt) refresh(log *slog.Logger) {
 	if d.lastCrash == nil {
 		return
 	}
-	if last := d.lastCrash(); !last.IsZero() {
+	last, err := d.lastCrash()
+	if !last.IsZero() {
 		d.until.Store(last.Unix())
+	}
+	wasUnknown := d.isUnknown.Swap(err != nil)
+	if err != nil && !wasUnknown {
+		log.Warn("cannot tell whether the kernel module has crashed, so files without a copy do not trust their "+
+			"checksums for now: check the metadata device", "err", err)
 	}
 }
 
 func (d *doubt) covers(in *format.Inode) bool {
 	until := d.until.Load()
-	return until != 0 && int64(in.Mtime.Sec) <= until
+	return d.isUnknown.Load() || until != 0 && int64(in.Mtime.Sec) <= until
 }
 
 // begin lets a file without a stamp get checksums, and reports whether it can.

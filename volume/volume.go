@@ -119,7 +119,7 @@ func Open(ctx context.Context, o Options) (*Volume, error) {
 		v.attached.isMounted = func(rid format.Rid) (bool, error) { return IsListed(o.Cache, rid) }
 	}
 	v.doubt.lastCrash = o.LastForeignCrash
-	v.doubt.refresh()
+	v.doubt.refresh(v.log)
 	v.initRules(bg, &o)
 	v.orphans.init()
 	v.atimes.many = make(chan struct{}, 1)

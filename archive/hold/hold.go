@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package hold freezes trees. A hold is a record on the top of a tree, which dumps and restores keep
-// as any xattr. From that record follows the flag on each inode, which the volume enforces.
+// Package hold freezes trees. A hold is a record on the top of a tree, which dumps and restores
+// keep as any xattr. From that record follows the flag on each inode, which the volume enforces.
 //
 // The record is written first and removed last. So after a kill or a restore, [Holder.Settle] finds
 // each hold that is not applied to its whole tree. Only one process may use a [Holder] at a time.

@@ -189,9 +189,10 @@ func (t *Table) MarkDiffers(f *File, differs bool) error {
 // that chunk. Otherwise the damage may lie in a gap of the checksums, so they must not vouch for
 // the file after its next change.
 func (t *Table) confirmDamage(f *File) error {
+	isBad, err := t.hasBadChunks(f)
 	switch {
-	case t.hasBadChunks(f):
-		return nil
+	case isBad || err != nil:
+		return err
 	case !f.hasCopyToHeal():
 		return unix.ESTALE
 	case !t.CanCompareAll(f):

@@ -96,8 +96,11 @@ func (t *Table) compareParts(ctx context.Context, w io.WriterAt, o *Online,
 	all := container.Tee(writers...)
 	for part := range o.Ranges.Cut(readSize) {
 		b, err := read(part)
-		if errors.Is(err, unix.EIO) && t.hasBadChunks(f) {
-			err = ErrDiffers
+		if errors.Is(err, unix.EIO) {
+			isBad, _ := t.hasBadChunks(f) // otherwise the EIO stands, which proves nothing
+			if isBad {
+				err = ErrDiffers
+			}
 		}
 		if err := cmp.Or(ctx.Err(), err); err != nil {
 			return err

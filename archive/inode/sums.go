@@ -98,7 +98,7 @@ func (t *Table) fillSums(ctx context.Context, f *File, anyVersion bool) {
 }
 
 // hasBadChunks reports whether reads of this mount have found wrong bytes in a file.
-func (t *Table) hasBadChunks(f *File) bool {
-	list, _ := t.volume.BadChunks(f.Ino)
-	return len(list) > 0
+func (t *Table) hasBadChunks(f *File) (bool, error) {
+	list, err := t.volume.BadChunks(f.Ino)
+	return len(list) > 0, err
 }

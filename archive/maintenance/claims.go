@@ -21,7 +21,7 @@ import (
 // claims say how long the rules and the holds keep an old entry.
 type claims struct {
 	policy *policy.Policy
-	times  []time.Duration // all that [claims.timeOf] can return, the shortest first
+	times  []time.Duration // each keep_deleted, as it applies to the destination, the shortest first
 	holds  []hold.Hold
 
 	// These are set by [claims.load].
@@ -30,19 +30,29 @@ type claims struct {
 	renames *spill.Map            // the present paths of such directories and of held ones, by earlier paths
 }
 
-func (p *repacker) newClaims() (*claims, error) {
+// readClaims must precede all other work of a repacker. A later hold stops the repack.
+func (p *repacker) readClaims() error {
 	holds, err := hold.List(p.env.Volume)
-	c := &claims{policy: p.dir.Policy(), times: p.keepTimes(), holds: holds}
-	if len(holds) > 0 {
-		c.times = append(c.times, heldTime)
+	c := &claims{policy: p.dir.Policy(), holds: holds}
+	c.times = []time.Duration{p.withLock(c.policy.KeepDeleted(nil))}
+	for i := range c.policy.Rules {
+		c.times = append(c.times, p.withLock(c.policy.KeepDeleted(&c.policy.Rules[i])))
 	}
-	return c, err
+	slices.Sort(c.times)
+	c.times = slices.Compact(c.times)
+	p.claims = c
+	return err
 }
 
 // areAlike reports whether all entries stay for the same time.
-func (c *claims) areAlike() bool { return len(c.times) == 1 }
+func (c *claims) areAlike() bool { return len(c.times) == 1 && len(c.holds) == 0 }
 
-func (c *claims) longest() time.Duration { return c.times[len(c.times)-1] }
+func (c *claims) longest() time.Duration {
+	if len(c.holds) > 0 {
+		return heldTime
+	}
+	return slices.Max(c.times)
+}
 
 func (c *claims) load(p *repacker) error {
 	c.held, c.renames, c.tops = p.space.NewMap(), p.space.NewMap(), make(map[format.Ino]string)

@@ -108,6 +108,9 @@ func forgetExpired(f *inode.File) bool {
 
 // preview counts what [repacker.run] would delete and move.
 func (p *repacker) preview(ctx context.Context) error {
+	if err := p.readClaims(); err != nil {
+		return err
+	}
 	d, err := p.previewExpiry(ctx)
 	if err != nil {
 		return err
@@ -121,7 +124,7 @@ func (p *repacker) preview(ctx context.Context) error {
 	if err != nil || moved.IsEmpty() {
 		return err
 	}
-	if p.options.Purge && p.keepTimes()[0] == 0 && !p.store.Traits().VerifiesLater {
+	if p.options.Purge && p.claims.times[0] == 0 && !p.store.Traits().VerifiesLater {
 		h, err := p.readHistory(ctx)
 		if err != nil {
 			return err

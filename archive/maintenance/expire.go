@@ -188,19 +188,13 @@ func (p *repacker) expire(ctx context.Context) error {
 // old enough. All dumps stay for the longest of these times, since a gap among them would give
 // wrong states for the times in it.
 func (p *repacker) expired(ctx context.Context, h *history, unused destination.ObjectSet) (*doomed, error) {
-	c, err := p.newClaims()
-	if err != nil {
-		return nil, err
-	}
+	c := p.claims
 	if c.areAlike() {
 		return p.olderThanTime(ctx, h, c.times[0], unused)
 	}
 	idle := newIdleSet(p.space)
 	all := &doomed{objects: idle.objects}
 	for _, keep := range c.times {
-		if keep == heldTime { // no clock may end it
-			break
-		}
 		d, err := p.olderThanTime(ctx, h, keep, unused.Where(func(objects.Info) bool { return true }))
 		if err != nil {
 			return nil, err
@@ -213,7 +207,7 @@ func (p *repacker) expired(ctx context.Context, h *history, unused destination.O
 			all.dumps, all.endsForeign = d.dumps, true
 		}
 	}
-	return all, p.spareKept(ctx, h, idle, c)
+	return all, p.spareKept(ctx, h, idle)
 }
 
 // olderThanTime returns what can go if all files have the same keep_deleted, or nil.

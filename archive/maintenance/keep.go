@@ -5,7 +5,6 @@ package maintenance
 import (
 	"context"
 	"errors"
-	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -17,14 +16,15 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
+	"scoutfs/archive/inode"
 	"scoutfs/archive/objects"
 	"scoutfs/base/spill"
 )
 
 // This file decides which unused objects stay for a hold, or for a rule whose keep_deleted is not
-// the shortest. An object stays for the longest time that any entry asks for which is in its index or
-// refers to it. Nothing of this is stored, so a new hold or policy covers all that is still there.
-// See doc/design/archive.md#what-a-repack-keeps.
+// the shortest. An object stays for the longest time that any entry asks for which is in its index
+// or refers to it. Nothing of this is stored, so a new hold or policy covers all that is still
+// there. See doc/design/archive.md#what-a-repack-keeps.
 
 // heldTime is how long a hold keeps an entry.
 const heldTime = time.Duration(math.MaxInt64)
@@ -50,7 +50,6 @@ func (s idleSet) add(list destination.ObjectSet, passed time.Duration) {
 type keeper struct {
 	*repacker
 	idle    idleSet
-	claims  *claims
 	pending *spill.Map // by object and claim: those that a rename above them may still make valid
 	wasRead *spill.Map // the objects whose indexes it has seen
 }
@@ -59,21 +58,18 @@ type keeper struct {
 func (p *repacker) notKept(
 	ctx context.Context, h *history, list destination.ObjectSet, passed time.Duration,
 ) (destination.ObjectSet, error) {
-	c, err := p.newClaims()
-	if err != nil {
-		return list, err
-	}
 	idle := newIdleSet(p.space)
 	idle.add(list, passed)
-	return idle.objects, p.spareKept(ctx, h, idle, c)
+	return idle.objects, p.spareKept(ctx, h, idle)
 }
 
 // spareKept takes out of idle the objects that a rule or a hold keeps.
-func (p *repacker) spareKept(ctx context.Context, h *history, idle idleSet, c *claims) error {
+func (p *repacker) spareKept(ctx context.Context, h *history, idle idleSet) error {
+	c := p.claims
 	if c.areAlike() || idle.objects.IsEmpty() {
 		return nil
 	}
-	k := &keeper{p, idle, c, p.space.NewMap(), p.space.NewMap()}
+	k := &keeper{p, idle, p.space.NewMap(), p.space.NewMap()}
 	if err := c.load(p); err != nil {
 		return err
 	}
@@ -125,14 +121,40 @@ func (k *keeper) see(e *container.Entry, fsid uint64, home string) {
 		if id == "" || !k.idle.objects.Has(id) {
 			continue
 		}
+		longest := heldTime
+		if isOwn && k.isStillThere(e, id) {
+			longest = k.claims.policy.KeepDeleted(nil)
+		}
 		for _, l := range e.Links {
 			c := claimOf(e, l)
-			if !k.keep(id, k.claims.timeOf(c)) || isOwn && k.claims.isHeld(e, l) && !k.keep(id, heldTime) {
+			keep := k.claims.timeOf(c)
+			if isOwn && k.claims.isHeld(e, l) {
+				keep = heldTime
+			}
+			if !k.keep(id, min(keep, longest)) {
 				break
 			}
-			k.pending.Put(id+"\x00"+c.encode(), "")
+			if longest == heldTime {
+				k.pending.Put(id+"\x00"+c.encode(), "")
+			}
 		}
 	}
+}
+
+// isStillThere reports whether an entry is no old version: its inode has the same names and
+// contents, and a good copy in this destination for each that the object has. So the present files
+// of a held tree do not keep a purge from erasing their neighbours.
+func (k *keeper) isStillThere(e *container.Entry, id string) bool {
+	f, err := k.inodes.Examine(e.Ino, inode.Brief)
+	if err != nil || f == nil || f.Version != e.Version || !slices.Equal(f.Links, e.Links) {
+		return false
+	}
+	return !slices.ContainsFunc(e.Copies, func(old container.Copy) bool {
+		replaces := func(c container.Copy) bool {
+			return c.Destination == k.name && c.Version == old.Version && f.Trust(&c) == inode.Verified
+		}
+		return old.Destination == k.name && old.Object == id && !slices.ContainsFunc(f.Copies, replaces)
+	})
 }
 
 // readIndex keeps an object whose index cannot be read for the longest time.
@@ -153,8 +175,8 @@ func (k *keeper) readIndex(ctx context.Context, o objects.Info) error {
 	return env.Ignore(err, unix.ENOENT)
 }
 
-// readLastDumps finds the last names of the files in the objects that are left. These are in the last
-// dump that knew an object in use, or in the objects between that dump and the next one.
+// readLastDumps finds the last names of the files in the objects that are left. These are in the
+// last dump that knew an object in use, or in the objects between that dump and the next one.
 func (k *keeper) readLastDumps(ctx context.Context, h *history) error {
 	open := k.idle.objects.Where(func(objects.Info) bool { return true })
 	next := k.now.ID
@@ -188,8 +210,8 @@ func (k *keeper) readLastDumps(ctx context.Context, h *history) error {
 	return k.readIndexes(ctx, "", next)
 }
 
-// readPeriod reads a dump, and the objects up to the ID of the next one. If the dump is damaged, the
-// objects whose last dump it is stay for the longest time.
+// readPeriod reads a dump, and the objects up to the ID of the next one. If the dump is damaged,
+// the objects whose last dump it is stay for the longest time.
 func (k *keeper) readPeriod(ctx context.Context, d *catalog.Summary, next string, ids []string) error {
 	err := catalog.ReadDump(ctx, k.store, d, func(e *container.Entry) error {
 		k.see(e, uint64(d.Generation), "")
@@ -219,15 +241,4 @@ func (k *keeper) readIndexes(ctx context.Context, after, before string) error {
 		}
 	}
 	return nil
-}
-
-// keepTimes returns each keep_deleted of the policy, as it applies to this destination, the shortest
-// first.
-func (p *repacker) keepTimes() []time.Duration {
-	policy := p.dir.Policy()
-	times := map[time.Duration]bool{p.withLock(policy.KeepDeleted(nil)): true}
-	for i := range policy.Rules {
-		times[p.withLock(policy.KeepDeleted(&policy.Rules[i]))] = true
-	}
-	return slices.Sorted(maps.Keys(times))
 }

@@ -3,6 +3,7 @@
 package maintenance_test
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"strings"
@@ -32,7 +33,8 @@ var keepers = map[string]struct{ begin, end func(*World) }{
 }
 
 func addKeepRule(w *World, path, keep string) {
-	w.AddRule(fmt.Sprintf("path = %q\nkeep_deleted = %q\ncopies = [{ to = \"copy1\" }, { to = \"copy2\" }]", path, keep))
+	const copies = `copies = [{ to = "copy1" }, { to = "copy2" }]`
+	w.AddRule(fmt.Sprintf("path = %q\nkeep_deleted = %q\n%s", path, keep, copies))
 }
 
 // archiveAt copies the evidence into an object of its own, and returns a time when the file had it.
@@ -127,6 +129,35 @@ func TestOldVersionsAreKept(t *testing.T) {
 	}
 }
 
+// The present files of a tree keep no object, and a purge moves no file for data that must stay.
+func TestPurgeBesideKeptTree(t *testing.T) {
+	for how, keeper := range keepers {
+		t.Run(how, func(t *testing.T) {
+			Simulate(t, func(t *testing.T, w *World) {
+				w.WriteText("case/sub/present", "shares the object of the record")
+				archiveRecord(w)
+				w.WriteText("case/f", evidence)
+				neighbour := w.ArchiveAlone("case/neighbour", 100_000)
+				w.Remove("case/f")
+				w.Remove("record")
+				at := w.Moment()
+				keeper.begin(w)
+				w.ExpectFailure(purge, "keeps it")
+				expectErased(w)
+				copies := 0
+				for _, key := range w.Store1.Keys(destination.ObjectsPrefix) {
+					copies += bytes.Count(w.Store1.Bytes(key), neighbour)
+				}
+				if copies != 1 || !holdsText(w, evidence) {
+					t.Errorf("the neighbour has %d copies, or the evidence is gone", copies)
+				}
+				w.Run(Release("case"), Stage("case"), UndeleteAt("case/f", at, "back"), Stage("back"))
+				w.ExpectTexts("case/sub/present", "shares the object of the record", "back/f", evidence)
+			})
+		})
+	}
+}
+
 func TestOldVersionsAreKeptAfterRestore(t *testing.T) {
 	testenv.Slow(t)
 	for how, keeper := range keepers {
@@ -203,7 +234,8 @@ func TestHoldStopsRunningRepack(t *testing.T) {
 			}
 			return do()
 		})
-		if err := FailureOf(RunIn(p, Task("repack"))); err == nil || !strings.Contains(err.Error(), "a hold was placed") {
+		err := FailureOf(RunIn(p, Task("repack")))
+		if err == nil || !strings.Contains(err.Error(), "a hold was placed") {
 			t.Errorf("the repack gives %v", err)
 		}
 		w.Run(Task("repack"))

@@ -217,7 +217,7 @@ func (n needs) retain(ctx context.Context, s destination.Store) error {
 }
 
 // keepDeleted is how old a dump must be before those before it go.
-func (p *repacker) keepDeleted() time.Duration { return slices.Max(p.keepTimes()) }
+func (p *repacker) keepDeleted() time.Duration { return slices.Max(p.claims.times) }
 
 // withLock makes a keep_deleted so long that the locks of the dumps have run out by then: a locked
 // dump keeps all objects from being deleted.

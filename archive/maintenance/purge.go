@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -61,24 +63,31 @@ func (p *repacker) findCurrent(ctx context.Context) error {
 	})
 }
 
-// hasOldData reads the index of an object. If that is damaged, the object may have any data.
-func (p *repacker) hasOldData(ctx context.Context, o objects.Info) (bool, error) {
+// hasOldData reads the index of an object, and also returns for how long its paths keep that data.
+// If the index is damaged, the object may have any data.
+func (p *repacker) hasOldData(ctx context.Context, o objects.Info) (has bool, keep time.Duration, _ error) {
 	id := destination.ObjectID(o.Key)
 	if copier.HasEmptyIndex(id) {
-		return false, nil
+		return false, 0, nil
 	}
+	isOld := func(c container.Copy) bool { return c.Object == id && !p.current.Has(copyKey(&c)) }
 	err := p.store.ReadIndex(ctx, o, func(_ uint64, e *container.Entry) error {
-		for _, c := range e.Copies {
-			if c.Object == id && !p.current.Has(copyKey(&c)) {
-				return fs.SkipAll
-			}
+		if !slices.ContainsFunc(e.Copies, isOld) {
+			return nil
+		}
+		has = true
+		for _, l := range e.Links {
+			keep = max(keep, p.claims.timeOf(claimOf(e, l)))
+		}
+		if p.claims.areAlike() {
+			return fs.SkipAll
 		}
 		return nil
 	})
-	if env.Is(err, fs.SkipAll, container.ErrDamaged) {
-		return true, p.listsErr()
+	if env.Is(err, fs.SkipAll, container.ErrDamaged) || err == nil && has {
+		return true, keep, p.listsErr()
 	}
-	return false, err
+	return false, 0, err
 }
 
 // nameRemains counts a failure for each object that has old data, or may have some.
@@ -105,7 +114,7 @@ func (p *repacker) nameRemainsOf(ctx context.Context, batch []objects.Info) erro
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	env.Parallel(batch, func(_ int, o objects.Info) {
-		switch has, err := p.hasOldData(ctx, o); {
+		switch has, keep, err := p.hasOldData(ctx, o); {
 		case env.Is(err, objects.ErrCold):
 			p.nameRemain(o.Key, errCold)
 		case env.Is(err, unix.EIO):
@@ -113,7 +122,7 @@ func (p *repacker) nameRemainsOf(ctx context.Context, batch []objects.Info) erro
 		case env.Ignore(err, unix.ENOENT) != nil:
 			cancel(err)
 		case has:
-			p.nameRemain(o.Key, p.whyKept(o))
+			p.nameRemain(o.Key, p.whyKept(o, keep))
 		}
 	})
 	return context.Cause(ctx)
@@ -140,15 +149,17 @@ var (
 		"run 'scoutfs archive run --now', and repeat the purge")
 )
 
-func (p *repacker) whyKept(o objects.Info) error {
+func (p *repacker) whyKept(o objects.Info, keep time.Duration) error {
 	_, isUsed := p.now.live.bytesIn(p.name, destination.ObjectID(o.Key))
 	switch t := p.store.Traits(); {
+	case keep == heldTime, p.held.Has(destination.ObjectID(o.Key)):
+		return errHeld
+	case keep > p.claims.policy.KeepDeleted(nil):
+		return errKept
 	case isUsed && p.costsToMove(o):
 		return errCold
 	case isUsed:
 		return errInUse
-	case p.held.Has(destination.ObjectID(o.Key)):
-		return errHeld
 	case t.Lock > 0:
 		return errLocked
 	case p.keepDeleted() > 0:

@@ -35,6 +35,7 @@ type repacker struct {
 	options  Options
 	isDry    bool // this is a dry run, which must record nothing
 	isStill  func() error
+	claims   *claims
 	report   *env.Report
 	space    *spill.Space // holds the lists of this destination alone
 	deleted  *spill.Map   // the objects that this repack has deleted
@@ -57,7 +58,10 @@ func (m *Tasks) repack(ctx context.Context, o Options, isStill func() error, r *
 				Tasks: m, target: t, now: d.survey, isStored: d.err == nil, options: o, isStill: isStill, report: r,
 				space: space, deleted: space.NewMap(), held: space.NewMap(),
 			}
-			err := step(p, d.err)
+			err := p.readClaims()
+			if err == nil {
+				err = step(p, d.err)
+			}
 			if err = env.First(err, p.listsErr()); err == nil {
 				p.recountHoldings(ctx)
 			} else if ctx.Err() == nil {
@@ -137,8 +141,9 @@ func (p *repacker) shouldMove(ctx context.Context, o objects.Info) (bool, error)
 		return false, nil
 	}
 	if p.options.Purge {
-		if has, err := p.hasOldData(ctx, o); has || err != nil {
-			return has, err
+		// To move the neighbours of what a rule or a hold keeps would only take more space.
+		if has, keep, err := p.hasOldData(ctx, o); has || err != nil {
+			return has && keep <= p.claims.policy.KeepDeleted(nil), err
 		}
 	}
 	size, err := p.plainSize(ctx, o)

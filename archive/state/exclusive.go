@@ -75,8 +75,8 @@ func (w *Worker) Exclusively(fn func(isStill func() error) error) error {
 	})
 }
 
-// StopRepacks takes the flags of [Worker.Exclusively] away, so that a running repack deletes nothing
-// more. The next one sees all that was committed before this call.
+// StopRepacks takes the flags of [Worker.Exclusively] away, so that a running repack deletes
+// nothing more. The next one sees all that was committed before this call.
 func (w *Worker) StopRepacks() error {
 	alive, dead, err := w.Workers()
 	for _, m := range append(alive, dead...) {
@@ -90,8 +90,8 @@ func (w *Worker) StopRepacks() error {
 // ErrNotAlone says that another worker may change holds.
 var ErrNotAlone = errors.New("another process restores or changes holds")
 
-// CheckAlone fails with [ErrNotAlone] unless no other worker changes holds. Each has announced itself
-// before it looks, so two cannot both go on.
+// CheckAlone fails with [ErrNotAlone] unless no other worker changes holds. Each has announced
+// itself before it looks, so two cannot both go on.
 func (w *Worker) CheckAlone() error {
 	alive, _, err := w.Workers()
 	isRival := func(m WorkerNote) bool { return m.Name != w.Name && (m.Role == HoldRole || m.Role == RestoreRole) }

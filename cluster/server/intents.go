@@ -188,11 +188,7 @@ func (l *intentLogs) checkLocked(rid format.Rid, seq uint64) error {
 // hasKey reports whether only programs with the cluster key can join. Others include the original,
 // which must be able to come at any time. A server without a ring has only mounts of its process.
 func (l *intentLogs) hasKey() bool {
-	if l.s.o.Keys == nil {
-		return true
-	}
-	mode := l.s.o.Keys.State().Mode()
-	return mode == clusterkey.On || mode == clusterkey.Rotating
+	return l.s.o.Keys == nil || l.s.o.Keys.State().Mode().IsEnforced()
 }
 
 func (l *intentLogs) checkMountsLocked() error {

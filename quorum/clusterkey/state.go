@@ -52,6 +52,9 @@ var modes = []Mode{Off, On, TurningOn, TurningOff, Rotating}
 // IsOff reports whether the volume has no key, and none is being turned on or off.
 func (m Mode) IsOff() bool { return m == Off }
 
+// IsEnforced reports whether no node can join without the key.
+func (m Mode) IsEnforced() bool { return m == On || m == Rotating }
+
 // IsChanging reports whether a change is under way.
 func (m Mode) IsChanging() bool { return m == TurningOn || m == TurningOff || m == Rotating }
 

@@ -30,8 +30,21 @@ func FitsOriginal(meta, data block.Device) error {
 	return c.Err()
 }
 
+func isHeld(in *view.Inode) bool {
+	for range in.Xattrs(func(name []byte) bool { return string(name) == format.HeldName }) {
+		return true
+	}
+	return false
+}
+
 func checkInode(in *view.Inode, data block.Device) error {
-	if in.Flags&^(format.InodeTruncate|format.InodeRetention) != 0 || in.Flags != 0 && in.Type() != syscall.S_IFREG {
+	allowed := uint32(0)
+	if in.Type() == syscall.S_IFREG {
+		allowed = format.InodeTruncate | format.InodeRetention
+	} else if in.Flags != 0 && isHeld(in) { // the original never sets the flag there, but it obeys it
+		allowed = format.InodeRetention
+	}
+	if in.Flags&^allowed != 0 {
 		return fmt.Errorf("it has the flags %#x and the mode %o", in.Flags, in.Mode)
 	}
 	if in.Nlink == 0 {
