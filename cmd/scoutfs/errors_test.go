@@ -89,6 +89,7 @@ var ownErrors = []struct {
 	{"archive top PATH", 1, asksAgent},
 	{"archive log PATH", 1, needsRoot},
 	{"archive pause PATH", 1, needsRoot},
+	{"archive hold PATH", 1, needsRoot},
 	{"archive resume PATH", 1, needsRoot},
 	{"notify --run-dir RUN --program /proc/none", 1, same("file does not exist")},
 	{"archive check PATH", 1, needsRoot},
