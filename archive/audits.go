@@ -116,9 +116,10 @@ func (s *survey) diverged(ctx context.Context) error {
 			return err
 		}
 		if d = cmp.Or(d, found[name].Divergence); d.Exists() {
-			s.add("archive_diverged", "destination "+name+" has a history that this volume does not know, so it gets "+
-				"no copies, and a restore would give other files: if this is the volume to keep, run 'scoutfs "+
-				"archive init --take-over MOUNT'", "it %v", d)
+			s.about(name, "archive_diverged",
+				"destination "+name+" has a history that this volume does not know, so it gets "+
+					"no copies, and a restore would give other files: if this is the volume to keep, run 'scoutfs "+
+					"archive init --take-over MOUNT'", "it %v", d)
 		}
 	}
 	return nil

@@ -145,7 +145,7 @@ func (s *survey) sourceFaults(ctx context.Context) error {
 			}
 		}
 		if why != nil && s.isNeeded(from) {
-			s.add("archive_destination_failing", "source "+source.Name(from)+" fails, and files depend on it: "+
+			s.about(from, "archive_destination_failing", "source "+source.Name(from)+" fails, and files depend on it: "+
 				"check it, and its address in the policy", "%v", why)
 		}
 	}

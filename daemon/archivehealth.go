@@ -24,7 +24,7 @@ func (d *Daemon) readArchiveHealth() (h health.Archive) {
 	}
 	var faults []archive.Fault
 	for _, f := range h.Faults {
-		f.Detail = ""
+		f.Detail, f.Subject = "", ""
 		if !slices.Contains(faults, f) {
 			faults = append(faults, f)
 		}

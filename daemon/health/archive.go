@@ -128,9 +128,9 @@ func archiveFault(code, command string) func(*Facts, report) {
 			switch {
 			case fault.Code != code:
 			case fault.Detail == "":
-				found(f.command(command), "%s", fault.Message)
+				found.about(fault.Subject)(f.command(command), "%s", fault.Message)
 			default:
-				found(f.command(command), "%s (%s)", fault.Message, fault.Detail)
+				found.about(fault.Subject)(f.command(command), "%s (%s)", fault.Message, fault.Detail)
 			}
 		}
 	}
@@ -158,7 +158,7 @@ func archiveNotServing(f *Facts, found report) {
 	}
 	for _, what := range waitedFor {
 		if secs := f.Vitals.LongestWait[what[0]]; secs >= unservedSecs {
-			found(f.agentCommand(), "a program has waited for %s for %.0f s, and goes on waiting until "+
+			found.about(what[0])(f.agentCommand(), "a program has waited for %s for %.0f s, and goes on waiting until "+
 				"this mount has an agent: start one", what[1], secs)
 		}
 	}
@@ -168,7 +168,7 @@ func archiveNotServing(f *Facts, found report) {
 func archiveWaitLong(f *Facts, found report) {
 	for _, what := range waitedFor {
 		if secs := f.Vitals.LongestWait[what[0]]; f.archiveHealth().HasArchive && secs >= longWaitSecs {
-			found(f.command("archive status"),
+			found.about(what[0])(f.command("archive status"),
 				"a program has waited for %s for %.0f s: check the agent and the destinations",
 				what[1], secs)
 		}

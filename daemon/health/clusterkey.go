@@ -4,7 +4,6 @@ package health
 
 import (
 	"cmp"
-	"fmt"
 	"strings"
 )
 
@@ -15,11 +14,7 @@ func Notices(mounts ...Facts) (list []Finding) {
 		if f.Vitals == nil {
 			continue
 		}
-		as := func(code string) report {
-			return func(command, message string, args ...any) {
-				list = append(list, Finding{code, OK, f.Dir, fmt.Sprintf(message, args...), command})
-			}
-		}
+		as := func(code string) report { return reportTo(&list, Finding{Code: code, Dir: f.Dir}) }
 		bootNotices(&f, as("boot_needs_help"))
 		switchNotices(&f, as("fencing_unchecked"))
 		for _, notice := range f.archiveHealth().Notices {

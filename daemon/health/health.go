@@ -38,7 +38,8 @@ func (s Severity) MarshalText() ([]byte, error) { return []byte(s.String()), nil
 type Finding struct {
 	Code     string   `json:"code"`
 	Severity Severity `json:"severity"`
-	Dir      string   `json:"dir"` // the mount point
+	Dir      string   `json:"dir"`               // the mount point
+	Subject  string   `json:"subject,omitempty"` // tells findings of one code apart, such as a host
 	Message  string   `json:"message"`
 	Command  string   `json:"command"` // a command that helps
 }
@@ -73,6 +74,32 @@ type Check struct {
 
 // report takes a finding.
 type report func(command, message string, args ...any)
+
+// subject is what [report.about] puts before the arguments of a message.
+type subject string
+
+// about returns a report whose findings have a subject. A check that can have several findings at
+// once needs that, so that each of them gives a message.
+func (found report) about(name string) report {
+	return func(command, message string, args ...any) {
+		found(command, message, append([]any{subject(name)}, args...)...)
+	}
+}
+
+// reportTo returns the report that adds findings like a given one to a list.
+func reportTo(list *[]Finding, like Finding) report {
+	return func(command, message string, args ...any) {
+		f := like
+		if len(args) > 0 {
+			name, isSubject := args[0].(subject)
+			if isSubject {
+				f.Subject, args = string(name), args[1:]
+			}
+		}
+		f.Message, f.Command = fmt.Sprintf(message, args...), command
+		*list = append(*list, f)
+	}
+}
 
 // Limits of the checks.
 const (
@@ -167,11 +194,11 @@ func Judge(mounts ...Facts) (Severity, []Finding) {
 			if f.Vitals.Cluster.Snapshot && !slices.Contains(snapshotCodes, c.Code) {
 				continue
 			}
-			c.find(&f, func(command, message string, args ...any) {
-				worst = max(worst, c.Severity)
-				list = append(list, Finding{c.Code, c.Severity, f.Dir, fmt.Sprintf(message, args...), command})
-			})
+			c.find(&f, reportTo(&list, Finding{Code: c.Code, Severity: c.Severity, Dir: f.Dir}))
 		}
+	}
+	for _, f := range list {
+		worst = max(worst, f.Severity)
 	}
 	return worst, list
 }
@@ -220,7 +247,8 @@ func daemonUnresponsive(f *Facts, found report) {
 
 func deviceStalled(f *Facts, found report) {
 	for _, d := range f.Vitals.Cluster.Stalled {
-		found("dmesg", "device %s has completed no request for %d s: it hangs or fails; check the path to it",
+		found.about(d.Device)("dmesg",
+			"device %s has completed no request for %d s: it hangs or fails; check the path to it",
 			d.Device, d.Secs)
 	}
 }
@@ -228,7 +256,7 @@ func deviceStalled(f *Facts, found report) {
 func otherMountStalled(f *Facts, found report) {
 	for _, p := range f.Vitals.Mounts {
 		if d := p.Stalled; d != nil && !p.Self {
-			found(f.command("mounts -p"),
+			found.about(p.Rid)(f.command("mounts -p"),
 				"the %s device of %s has hung or failed for %d s: check the path on that host; "+
 					"the server has the mount fenced if other mounts wait for its locks", d.Device,
 				describe(&p), d.Secs)
@@ -262,11 +290,13 @@ func fenceWaiting(f *Facts, found report) {
 		switch {
 		case r.Fenced || r.Answers:
 		case r.File == "":
-			found(r.Confirm, "mount %s of host %s does not answer, and programs wait; the leader fences no host until "+
-				"a majority of %d members has answered for 45 s: check the network; if the mount is lost, "+remedy,
+			found.about(r.Rid)(r.Confirm,
+				"mount %s of host %s does not answer, and programs wait; the leader fences no host until "+
+					"a majority of %d members has answered for 45 s: check the network; if the mount is lost, "+remedy,
 				r.Rid, r.Address, v.Cluster.VotesNeeded)
 		default:
-			found(r.Confirm, "mount %s of host %s has to be fenced (%s, %d s ago), and programs wait: "+remedy, r.Rid,
+			found.about(r.Rid)(r.Confirm,
+				"mount %s of host %s has to be fenced (%s, %d s ago), and programs wait: "+remedy, r.Rid,
 				r.Address, r.Reason, r.Elapsed)
 		}
 	}
@@ -281,7 +311,7 @@ func fenceWaiting(f *Facts, found report) {
 	for _, s := range v.Cluster.Slots {
 		if slices.Contains(v.Cluster.Unstopped, s.Slot) && !known[s.Rid] {
 			known[s.Rid] = true
-			found(f.command("quorum-status -p"),
+			found.about(s.Rid)(f.command("quorum-status -p"),
 				"the earlier leader of slot %d at %s, last used by mount %s, has not stopped, "+
 					"and programs wait until it does or is fenced: check that host and its devices",
 				s.Slot, s.Address, s.Rid)
@@ -292,11 +322,13 @@ func fenceWaiting(f *Facts, found report) {
 			continue
 		}
 		if i := slices.IndexFunc(missing, func(m mountstate.Missing) bool { return m.Rid == p.Rid }); i >= 0 {
-			found(missing[i].Confirm, "mount %s of host %s has not come to the new server, and programs wait; "+
-				"if it does not return, "+remedy, p.Rid, p.Address)
+			found.about(p.Rid)(missing[i].Confirm,
+				"mount %s of host %s has not come to the new server, and programs wait; "+
+					"if it does not return, "+remedy, p.Rid, p.Address)
 		} else {
-			found(f.command("quorum-status -p"), "the server has lost %s, and programs can wait until it returns or "+
-				"is fenced: check that host, and ask on %s", describe(&p), leader)
+			found.about(p.Rid)(f.command("quorum-status -p"),
+				"the server has lost %s, and programs can wait until it returns or "+
+					"is fenced: check that host, and ask on %s", describe(&p), leader)
 		}
 	}
 }
@@ -319,7 +351,8 @@ func spaceBetween(from, to float64) func(*Facts, report) {
 	return func(f *Facts, found report) {
 		check := func(name string, d mount.DeviceSpace, remedy string) {
 			if used := 100 - 100*float64(d.Free)/float64(d.Size); used >= from && used < to {
-				found(f.command("df -h -p"), "the %s device is %d%% full%s, or grow it with scoutfs resize-devices",
+				found.about(name)(f.command("df -h -p"),
+					"the %s device is %d%% full%s, or grow it with scoutfs resize-devices",
 					name, int(used), remedy)
 			}
 		}
@@ -365,7 +398,7 @@ func memberUnresponsive(f *Facts, found report) {
 		if (s.State == mountstate.SlotSilent || s.State == mountstate.SlotMounted && v.Space != nil &&
 			v.Mounts != nil) &&
 			!isSlotUp(v, &s) {
-			found(f.command("quorum-status -p"),
+			found.about(s.Address)(f.command("quorum-status -p"),
 				"the member of slot %d at %s does not answer: see scoutfs health on its host; "+
 					"if it is mounted, open the ports of all slots for UDP and TCP in the firewalls", s.Slot, s.Address)
 		}
@@ -375,7 +408,7 @@ func memberUnresponsive(f *Facts, found report) {
 func clientUnresponsive(f *Facts, found report) {
 	for _, p := range f.Vitals.Mounts {
 		if p.Role == mount.RoleClient && !p.Answers && f.Vitals.Space != nil {
-			found(f.command("mounts -p"),
+			found.about(p.Rid)(f.command("mounts -p"),
 				"%s does not answer: check its host; the server has it fenced unless it comes back%s", describe(&p),
 				portHint(&f.Vitals.Cluster))
 		}
@@ -384,8 +417,9 @@ func clientUnresponsive(f *Facts, found report) {
 
 func locksLate(f *Facts, found report) {
 	for _, l := range f.Vitals.Cluster.Late {
-		found(f.command("quorum-status -p"), "mount %s of host %s has kept the lock of %s for %d s while others "+
-			"wait: check its devices", l.Rid, l.Address, l.Lock, l.Waited)
+		found.about(l.Rid)(f.command("quorum-status -p"),
+			"mount %s of host %s has kept the lock of %s for %d s while others "+
+				"wait: check its devices", l.Rid, l.Address, l.Lock, l.Waited)
 	}
 }
 
@@ -409,7 +443,7 @@ func noFenceAgent(f *Facts, found report) {
 		}
 	}
 	if hosts != nil {
-		found("systemctl enable --now scoutfs-fenced",
+		found.about(strings.Join(hosts, " "))("systemctl enable --now scoutfs-fenced",
 			"no fence daemon runs on %s: with the leader there, the death of another host stops the volume "+
 				"until an administrator confirms it; name an agent in /etc/scoutfs/scoutfs-fenced.conf there",
 			strings.Join(slices.Compact(hosts), ", "))
@@ -424,7 +458,7 @@ func fenceAgentRefused(f *Facts, found report) {
 		}
 	}
 	if hosts != nil {
-		found("journalctl -u scoutfs-fenced",
+		found.about(strings.Join(hosts, " "))("journalctl -u scoutfs-fenced",
 			"the fence daemon on %s refuses its agent, since it cannot search the agent's files or since %s: %s",
 			strings.Join(slices.Compact(hosts), ", "), proof.RefusalReason, proof.RefusalRemedy)
 	}
@@ -433,7 +467,7 @@ func fenceAgentRefused(f *Facts, found report) {
 func clocksApart(f *Facts, found report) {
 	for _, p := range f.Vitals.Mounts {
 		if p.Clock != nil && p.Lag != nil && math.Abs(*p.Clock)-*p.Lag/2 > clockSecs {
-			found("timedatectl", "the clock of %s differs by %+.1f s, and so do the times of its files: "+
+			found.about(p.Rid)("timedatectl", "the clock of %s differs by %+.1f s, and so do the times of its files: "+
 				"synchronize both hosts", describe(&p), *p.Clock)
 		}
 	}

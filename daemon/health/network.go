@@ -54,8 +54,9 @@ func memberUnreachable(f *Facts, found report) {
 			}
 		}
 		if senders != nil && to.Slot != nil {
-			found(f.command("quorum-status -p"), "the member of slot %d at %s receives nothing by UDP from %s, so "+
-				"elections can fail: open these ports for UDP in the firewalls between the hosts",
+			found.about(slotAddress(&v.Cluster, *to.Slot))(f.command("quorum-status -p"),
+				"the member of slot %d at %s receives nothing by UDP from %s, so "+
+					"elections can fail: open these ports for UDP in the firewalls between the hosts",
 				*to.Slot, slotAddress(&v.Cluster, *to.Slot), strings.Join(senders, ", "))
 		}
 	}

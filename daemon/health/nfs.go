@@ -104,11 +104,13 @@ func nfsUnsafe(f *Facts, found report) {
 		isWritable = true
 		reported[e] = true
 		if e.Async {
-			found("exportfs -v", "the export %s has the option async, "+loses+": remove it in /etc/exports", e.Path)
+			found.about(e.Path+" async")("exportfs -v",
+				"the export %s has the option async, "+loses+": remove it in /etc/exports", e.Path)
 		}
 		if e.Unguarded {
-			found("exportfs -v", "clients of the export %s write to this host's own disk while the volume is not "+
-				"mounted: add the option mountpoint in /etc/exports", e.Path)
+			found.about(e.Path+" mountpoint")("exportfs -v",
+				"clients of the export %s write to this host's own disk while the volume is not "+
+					"mounted: add the option mountpoint in /etc/exports", e.Path)
 		}
 	}
 	if isWritable && n.NoSync {

@@ -30,7 +30,7 @@ func hostStaysOff(f *Facts, found report) {
 			func(p mount.Peer) bool { return p.Answers && p.Address == host })
 		if !isBack && !named[host] && (e.Power != proof.PowerDue || time.Since(e.Time) > powerOnWait) {
 			named[host] = true
-			found(f.command("fence --history -p"), "host %s was fenced, and %s", host, whyOff[e.Power])
+			found.about(host)(f.command("fence --history -p"), "host %s was fenced, and %s", host, whyOff[e.Power])
 		}
 	}
 }

@@ -28,8 +28,9 @@ func reservationFaulty(f *Facts, found report) {
 	}
 	for _, p := range f.Vitals.Mounts {
 		if !r.Covers(p.Rid) {
-			found(f.command("mounts -p"), "mount %s on %s has not registered a key, so the disks cannot fence it: "+
-				"mount it again with this version", p.Rid, cmp.Or(p.Host, p.Address))
+			found.about(p.Rid)(f.command("mounts -p"),
+				"mount %s on %s has not registered a key, so the disks cannot fence it: "+
+					"mount it again with this version", p.Rid, cmp.Or(p.Host, p.Address))
 		}
 	}
 }

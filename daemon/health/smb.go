@@ -116,25 +116,30 @@ func smbUnsafe(f *Facts, found report) {
 	smb := f.host().SMB
 	for _, s := range smb.Shares {
 		if s.Writable && s.IgnoresSyncs {
-			found(show, "the share %s ignores the syncs of its clients, so a crash loses their data: "+
-				"remove 'strict sync = no' from smb.conf", s.Name)
+			found.about(s.Name+" strict sync")(show,
+				"the share %s ignores the syncs of its clients, so a crash loses their data: "+
+					"remove 'strict sync = no' from smb.conf", s.Name)
 		}
 		missesChanges := (s.Oplocks || s.LeasesDirectories) && len(f.Vitals.Mounts) > 1
 		switch {
 		case missesChanges && s.Oplocks:
-			found(show, "clients of the share %s cache files, and miss the changes of other mounts: "+
-				"set 'oplocks = no' in [global] of smb.conf, and no other value in the share", s.Name)
+			found.about(s.Name+" oplocks")(show,
+				"clients of the share %s cache files, and miss the changes of other mounts: "+
+					"set 'oplocks = no' in [global] of smb.conf, and no other value in the share", s.Name)
 		case missesChanges:
-			found(show, "from Samba 4.22 on, clients of the share %s cache directories, and miss the changes of "+
-				"other mounts: set 'oplocks = no' in [global] of smb.conf", s.Name)
+			found.about(s.Name+" oplocks")(show,
+				"from Samba 4.22 on, clients of the share %s cache directories, and miss the changes of "+
+					"other mounts: set 'oplocks = no' in [global] of smb.conf", s.Name)
 		}
 		if s.Clustered && !s.HasFileIDs {
-			found(show, "two hosts can grant a file of the share %s exclusively: add fileid to its 'vfs objects' "+
-				"in smb.conf, with the default algorithm", s.Name)
+			found.about(s.Name+" fileid")(show,
+				"two hosts can grant a file of the share %s exclusively: add fileid to its 'vfs objects' "+
+					"in smb.conf, with the default algorithm", s.Name)
 		}
 		if s.Clustered && smb.LocalLocks {
-			found(manual, "the share %s is clustered, but locks on the volume hold only on this host: "+
-				"mount again without locks=local", s.Name)
+			found.about(s.Name+" locks")(manual,
+				"the share %s is clustered, but locks on the volume hold only on this host: "+
+					"mount again without locks=local", s.Name)
 		}
 	}
 }

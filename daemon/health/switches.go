@@ -45,7 +45,8 @@ func switchFailing(f *Facts, found report) {
 		default:
 			continue
 		}
-		found("scoutfs fence --test", "the switch of %s in line %d of the table of hosts %s", peers[i].Address, s.Line,
+		found.about(peers[i].Address)("scoutfs fence --test",
+			"the switch of %s in line %d of the table of hosts %s", peers[i].Address, s.Line,
 			problem)
 	}
 }

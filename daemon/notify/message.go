@@ -22,6 +22,7 @@ type Finding struct {
 	Code     string `json:"code"`
 	Severity string `json:"severity"`
 	Dir      string `json:"dir"`
+	Subject  string `json:"subject,omitempty"`
 	Message  string `json:"message"`
 	Command  string `json:"command"`
 }
@@ -64,7 +65,9 @@ func (r Report) findings(known []Finding) []Finding {
 
 // has compares no messages, because they have figures that change all the time.
 func has(list []Finding, f Finding) bool {
-	return slices.ContainsFunc(list, func(other Finding) bool { return other.Code == f.Code && other.Dir == f.Dir })
+	return slices.ContainsFunc(list, func(other Finding) bool {
+		return other.Code == f.Code && other.Dir == f.Dir && other.Subject == f.Subject
+	})
 }
 
 func without(list, others []Finding) []Finding {
@@ -78,6 +81,21 @@ type Message struct {
 	Status  string `json:"status"`  // ok, warning or critical
 	Subject string `json:"subject"` // one line
 	Body    string `json:"body"`
+}
+
+// Chat services refuse messages from 2,000 characters on.
+const (
+	maxOfCode  = 3 // findings of one code in each part of a message
+	maxSubject = 200
+	maxBody    = 1700
+)
+
+// shortened returns at most about limit bytes of a text.
+func shortened(s string, limit int, end string) string {
+	if len(s) <= limit {
+		return s
+	}
+	return strings.ToValidUTF8(s[:limit-len(end)], "") + end
 }
 
 // compose describes the step from the known findings to the present ones.
@@ -98,8 +116,16 @@ func compose(host string, known, now []Finding) Message {
 		findings []Finding
 	}{{"new", appeared}, {"gone", without(known, now)}, {"still", without(now, appeared)}} {
 		var codes []string
+		counts := make(map[string]int)
 		for _, f := range part.findings {
 			codes = append(codes, f.Code)
+			counts[f.Code]++
+			if counts[f.Code] == maxOfCode+1 {
+				fmt.Fprintf(&body, "\n%s: more of %s, which scoutfs health lists\n", part.title, f.Code)
+			}
+			if counts[f.Code] > maxOfCode {
+				continue
+			}
 			dir := text.SafeName(f.Dir)
 			heading := strings.TrimSpace(fmt.Sprintf("%s: %s %s %s", part.title, f.Severity, f.Code, dir))
 			fmt.Fprintf(&body, "\n%s\n  %s\n", heading, text.SafeLine(f.Message))
@@ -115,7 +141,7 @@ func compose(host string, known, now []Finding) Message {
 	if len(summary) > 0 {
 		m.Subject += ": " + strings.Join(summary, "; ")
 	}
-	m.Subject = text.SafeLine(m.Subject)
-	m.Body = body.String()
+	m.Subject = shortened(text.SafeLine(m.Subject), maxSubject, "...")
+	m.Body = shortened(body.String(), maxBody, "...\n\nscoutfs health lists all findings.\n")
 	return m
 }

@@ -15,9 +15,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"scoutfs/base/syncs"
+	"scoutfs/base/text"
 	"scoutfs/host/hostdir"
 )
 
@@ -27,6 +29,9 @@ const (
 	remindAfter  = 24 * time.Hour
 	// maxUnsent bounds the messages that wait. Each one also lists all findings of its time.
 	maxUnsent = 20
+	// patience is how long a message waits for the one before it.
+	patience = 5 * time.Second
+	maxState = 16 << 20
 )
 
 // Notifier compares the health of a host with what it has last told.
@@ -41,7 +46,12 @@ type Notifier struct {
 type state struct {
 	Known  []Finding `json:"known"` // the findings that the last message has listed
 	Told   time.Time `json:"told"`  // when that message was made
-	Unsent []Message `json:"unsent"`
+	Unsent []unsent  `json:"unsent"`
+}
+
+type unsent struct {
+	Message
+	Overtaken time.Time `json:"overtaken,omitzero"` // when a later message arrived first
 }
 
 // Run checks the health, and sends the messages that are due. A message that fails is sent by a
@@ -61,7 +71,7 @@ func (n *Notifier) Run(ctx context.Context) error {
 	// The clock may also have been set back.
 	needsReminder := slices.ContainsFunc(now, Finding.isCritical) && time.Since(s.Told).Abs() >= remindAfter
 	if !sameFindings(now, s.Known) || needsReminder {
-		s.Unsent = append(s.Unsent, compose(n.Host, s.Known, now))
+		s.Unsent = append(s.Unsent, unsent{Message: compose(n.Host, s.Known, now)})
 		s.Unsent = s.Unsent[max(0, len(s.Unsent)-maxUnsent):]
 		s.Known = now
 		s.Told = time.Now()
@@ -83,12 +93,40 @@ func (n *Notifier) Test(ctx context.Context) (Message, error) {
 	return m, n.Send(ctx, m)
 }
 
+// sendAll sends the messages in their order, but none holds up a later one. A message that was
+// overtaken says so, and is given up after a day.
 func (n *Notifier) sendAll(ctx context.Context, s *state) error {
-	for len(s.Unsent) > 0 {
-		if err := n.Send(ctx, s.Unsent[0]); err != nil {
-			return fmt.Errorf("the message is not sent, and the next run repeats it: %w", err)
+	errs := make([]error, len(s.Unsent))
+	var sending sync.WaitGroup
+	for i, m := range s.Unsent {
+		if !m.Overtaken.IsZero() {
+			m.Subject = "Delayed: " + m.Subject
 		}
-		s.Unsent = s.Unsent[1:]
+		done := make(chan struct{})
+		sending.Go(func() {
+			defer close(done)
+			errs[i] = n.Send(ctx, m.Message)
+		})
+		select {
+		case <-done:
+		case <-time.After(patience):
+		}
+	}
+	sending.Wait()
+	var left []unsent
+	for i, m := range s.Unsent {
+		if m.Overtaken.IsZero() && slices.Contains(errs[i:], nil) {
+			m.Overtaken = time.Now()
+		}
+		isStale := !m.Overtaken.IsZero() && time.Since(m.Overtaken).Abs() >= remindAfter
+		if errs[i] != nil && !isStale {
+			left = append(left, m)
+		}
+	}
+	s.Unsent = left
+	err := cmp.Or(errs...)
+	if err != nil {
+		return fmt.Errorf("the message is not sent, and the next run repeats it: %w", err)
 	}
 	return nil
 }
@@ -111,12 +149,12 @@ func confirmed(known, first, second []Finding) []Finding {
 
 // load returns an empty state together with any error, so that all findings are told again.
 func (n *Notifier) load() (s state, _ error) {
-	text, err := os.ReadFile(n.StateFile)
+	content, err := text.ReadFile(n.StateFile, maxState)
 	if errors.Is(err, fs.ErrNotExist) {
 		return s, nil
 	}
 	if err == nil {
-		err = json.Unmarshal(text, &s)
+		err = json.Unmarshal(content, &s)
 	}
 	if err != nil {
 		return state{}, fmt.Errorf("cannot read %s, so all findings count as new: %w", n.StateFile, err)
@@ -133,12 +171,16 @@ func (n *Notifier) store(s *state) error {
 
 // replaceFile leaves the old or the new value in the file, also after a power cut.
 func replaceFile(path string, value any) error {
+	info, err := os.Stat(path)
+	if err == nil && !info.Mode().IsRegular() {
+		return errors.New("it is no regular file")
+	}
 	if err := hostdir.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	text, err := json.Marshal(value)
+	content, err := json.Marshal(value)
 	if err != nil {
 		return err
 	}
-	return hostdir.WriteDurable(path, text, 0o600)
+	return hostdir.WriteDurable(path, content, 0o600)
 }

@@ -5,13 +5,17 @@ package notify
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
+	"unicode/utf8"
 )
 
 // site has a host whose findings a test sets, and a mailbox.
@@ -166,5 +170,116 @@ func TestProgramGetsText(t *testing.T) {
 	}
 	if err := p.Send(t.Context(), m); err == nil || !strings.Contains(err.Error(), `"refused": exit status 7`) {
 		t.Errorf("a program that fails: %v", err)
+	}
+}
+
+func about(code string, subjects ...string) []Report {
+	var r Report
+	for _, subject := range subjects {
+		f := report(code).Findings[0]
+		f.Subject, f.Message = subject, subject+" fails"
+		r.Findings = append(r.Findings, f)
+	}
+	return []Report{r}
+}
+
+func TestEachSubjectGivesMessage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		s.expect(about("space_low", "data"), "WARNING on node1: new space_low")
+		s.expect(about("space_low", "data", "metadata"), "WARNING on node1: new space_low; still space_low")
+		if !strings.Contains(s.sent[0].Body, "new: warning space_low /mnt\n  metadata fails") {
+			t.Errorf("the body is %s", s.sent[0].Body)
+		}
+		s.expect(about("space_low", "metadata", "data"))
+	})
+}
+
+func TestMessagesAreShort(t *testing.T) {
+	var all []Finding
+	for i := range 300 {
+		all = append(all, Finding{Code: fmt.Sprint("code_", i/12), Subject: fmt.Sprint(i), Message: "größer"})
+	}
+	m := compose("node1", nil, all)
+	whole := "Delayed: " + m.Subject + "\n" + m.Body
+	if len(whole) > 2000 || !utf8.ValidString(whole) || !strings.Contains(whole, "more of code_0") {
+		t.Errorf("the message has %d bytes: %s", len(whole), whole)
+	}
+}
+
+func TestNoMessageHoldsUpAnother(t *testing.T) {
+	for _, delay := range []time.Duration{0, programLimit} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSite(t)
+			s.failure = errors.New("refused")
+			isRefused := func(m Message) bool { return strings.Contains(m.Subject, "new no_leader") }
+			var arrived time.Time
+			s.Send = func(_ context.Context, m Message) error {
+				if s.failure != nil && isRefused(m) {
+					time.Sleep(delay)
+					return s.failure
+				}
+				s.sent, arrived = append(s.sent, m), time.Now()
+				return nil
+			}
+			s.expect(steady("no_leader"))
+			start := time.Now()
+			s.expect(steady(), "OK on node1: gone no_leader")
+			if waited := arrived.Sub(start); waited > confirmAfter+patience {
+				t.Errorf("the second message has waited for %v", waited)
+			}
+			if delay == 0 {
+				time.Sleep(remindAfter)
+				s.expect(steady())
+				s.failure = nil
+				s.expect(steady())
+				return
+			}
+			s.failure = nil
+			s.expect(steady(), "Delayed: ScoutFS CRITICAL on node1: new no_leader")
+		})
+	}
+}
+
+func writeProgram(t *testing.T, script string) Program {
+	p := Program(filepath.Join(t.TempDir(), "notify"))
+	if err := os.WriteFile(string(p), []byte(script), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+func TestHangingProgramLeavesNoChild(t *testing.T) {
+	p := writeProgram(t, "#!/bin/sh\nsleep 600 >\"$0.pipe\"\nexit\n")
+	if err := syscall.Mkfifo(string(p)+".pipe", 0o600); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	result := make(chan error)
+	go func() { result <- p.Send(ctx, Message{}) }()
+	pipe, err := os.Open(string(p) + ".pipe") // returns when the child has opened it too
+	cancel()
+	if err != nil || <-result == nil {
+		t.Fatalf("the pipe gives %v, or the program has succeeded", err)
+	}
+	defer pipe.Close()
+	_ = pipe.SetReadDeadline(time.Now().Add(time.Minute))
+	if _, err := io.ReadAll(pipe); err != nil {
+		t.Errorf("the child is still there: %v", err)
+	}
+}
+
+func TestBadFilesAreNamed(t *testing.T) {
+	err := writeProgram(t, "#!/bin/sh\r\ntrue\r\n").Send(t.Context(), Message{})
+	if err == nil || !strings.Contains(err.Error(), "CRLF") {
+		t.Errorf("a script with CRLF gives %v", err)
+	}
+	s := newSite(t)
+	s.StateFile = filepath.Join(t.TempDir(), "endless")
+	if err := os.Symlink("/dev/zero", s.StateFile); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "no regular file") {
+		t.Errorf("an endless state gives %v", err)
 	}
 }

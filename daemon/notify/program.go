@@ -12,8 +12,10 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
 
+	"scoutfs/base/text"
 	"scoutfs/host/hostdir"
 )
 
@@ -44,10 +46,16 @@ func (p Program) Send(ctx context.Context, m Message) error {
 	cmd := exec.CommandContext(ctx, string(p), m.Subject)
 	cmd.Stdin = strings.NewReader(m.Body)
 	cmd.Env = append(os.Environ(), "SCOUTFS_STATUS="+m.Status)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a script that hangs has a child that does
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = time.Second // mail leaves a process behind, which keeps the output open
 	out, err := cmd.CombinedOutput()
 	if err == nil || errors.Is(err, exec.ErrWaitDelay) {
 		return nil
+	}
+	if errors.Is(err, fs.ErrNotExist) && p.Check() == nil {
+		return fmt.Errorf("%s names a missing program in its first line: correct that, or save the script with "+
+			"LF instead of CRLF: %w", p, text.Explained(syscall.ENOENT))
 	}
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)

@@ -48,9 +48,12 @@ func (d Dir) Health() (list []health.Finding, hasServer bool) {
 
 // Judge returns what is wrong in a status.
 func Judge(st *tape.Status) (list []health.Finding) {
+	subject := "" // the cartridge, pool or device of a finding
 	add := func(holds bool, code, command, message string, args ...any) {
 		if holds {
-			list = append(list, finding(code, "scoutfs tape "+command, message, args...))
+			f := finding(code, "scoutfs tape "+command, message, args...)
+			f.Subject = subject
+			list = append(list, f)
 		}
 	}
 	knowsAny := slices.ContainsFunc(st.Cartridges, func(c tape.Cartridge) bool { return c.State != "unknown" })
@@ -58,6 +61,7 @@ func Judge(st *tape.Status) (list []health.Finding) {
 		"the catalogue is empty beside %s: mount the disk of the spool or rebuild it, or label new cartridges",
 		text.Counted(len(st.Cartridges), "cartridge", "cartridges"))
 	for _, c := range st.Cartridges {
+		subject = c.Name
 		add(c.Resting != "" && c.Fault == "", "tape_cartridge_resting", "status", "%s", c.Resting)
 		for _, a := range c.Alerts {
 			const message = "cartridge %s: TapeAlert %d, %s"
@@ -72,6 +76,7 @@ func Judge(st *tape.Status) (list []health.Finding) {
 			"cartridge %s: %s", c.Name, c.Fault)
 	}
 	for _, p := range st.Pools {
+		subject = "pool " + p.Name
 		label := "label " + p.Name + " CARTRIDGE"
 		add(p.IsStuck, "tape_cartridge_wanted", label, "insert a cartridge of pool %s that has room", p.Name)
 		room := ""
@@ -81,8 +86,10 @@ func Judge(st *tape.Status) (list []health.Finding) {
 		add(p.Blank < st.MinBlank, "tape_blanks_low", label, "pool %s has %s%s", p.Name,
 			text.Counted(p.Blank, "blank cartridge", "blank cartridges"), room)
 	}
+	subject = ""
 	add(st.IsSpoolFull, "tape_spool_full", "status", "copies wait for the drives, or spool_size is too small")
 	for _, d := range st.Devices {
+		subject = d.Serial
 		add(d.NeedsCleaning, "tape_cleaning_needed", "status", "clean drive %s", d.Serial)
 		add(d.Fault != "", "tape_drive_failing", "status", "device %s: %s", d.Serial, d.Fault)
 		add(d.Waiting != "", "tape_not_ready", "status", "device %s: %s; see the panel of the library", d.Serial,
