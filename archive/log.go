@@ -30,7 +30,7 @@ var (
 	// controlKinds are the kinds that move no data, and so are no part of a bill.
 	controlKinds = []string{activity.Pause, activity.Resume, activity.Policy}
 	// The events of these kinds never have the field.
-	kindsWithoutPath        = []string{activity.Copy, activity.Verify, activity.Pause, activity.Resume, activity.Policy}
+	kindsWithoutPath        = []string{activity.Copy, activity.Pause, activity.Resume, activity.Policy}
 	kindsWithoutDestination = []string{activity.Release, activity.Accept, activity.Undelete, activity.Policy}
 	kindsWithoutUser        = []string{activity.Policy}
 )

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/activity"
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
 	"scoutfs/base/text"
@@ -46,7 +47,11 @@ func (a *Archive) ExplainNoEvents(ctx context.Context, q LogQuery, isSum bool) e
 	if err := a.checkLogPeriod(q); err != nil {
 		return err
 	}
-	return a.checkLogPath(ctx, top)
+	if err := a.checkLogPath(ctx, top); err != nil || top == "." || !hasOnly([]string{activity.Verify}) {
+		return err
+	}
+	return invalidf("no such verification has named this path or one below it, and the others name no file: give " +
+		"the mount point as the path, or see 'scoutfs archive audit'")
 }
 
 func (a *Archive) checkLogPeriod(q LogQuery) error {

@@ -47,7 +47,8 @@ func TestLogSaysWhyAQueryCannotMatch(t *testing.T) {
 		for want, q := range map[string]LogQuery{
 			"name one of copy1, copy2": {Destination: "Copy1"},
 			"check its spelling":       {Path: Mounted("quite")},
-			"name no file":             {Path: Mounted("quiet"), Kinds: []string{"verify"}},
+			"name no file":             {Path: Mounted("quiet"), Kinds: []string{"copy"}},
+			"has named this path":      {Path: Mounted("quiet"), Kinds: []string{"verify"}},
 			"name no destination":      {Destination: "copy1", Kinds: []string{"release"}},
 			"name no user":             {User: new(uint32(0)), Kinds: []string{"policy"}},
 			"in the future":            {Since: time.Now().Add(time.Hour)},

@@ -15,12 +15,20 @@ import (
 	"scoutfs/archive/env"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/source"
+	"scoutfs/format"
 )
 
 // Check is one of the copies of a file.
 type Check struct {
 	File *File
 	Copy *container.Copy
+	Top  *Top // nil unless a command has named the file, or a directory above it
+}
+
+// Top is a file or a tree that a command has named.
+type Top struct {
+	Ino  format.Ino
+	Path string // from the root of the volume
 }
 
 // Verify reads copies, several objects at a time, and records what it finds. pace is
@@ -96,9 +104,10 @@ func (v *verification) verify(ctx context.Context, list []Check) {
 	}
 }
 
-// verifyObject reads copies of one object, and tells the audit log.
+// verifyObject reads copies of one object, and tells the audit log. Each [Top] gets an event.
 func (v *verification) verifyObject(ctx context.Context, from *destination.Fetcher, list []Check) {
-	event := activity.Event{Kind: activity.Verify, Destination: list[0].Copy.Destination, Object: list[0].Copy.Object}
+	var events []*activity.Event
+	ofTop := make(map[*Top]*activity.Event)
 	live := activity.Of(ctx)
 	var found findings
 	for _, c := range list {
@@ -107,6 +116,11 @@ func (v *verification) verifyObject(ctx context.Context, from *destination.Fetch
 		}
 		if ctx.Err() != nil {
 			break
+		}
+		event := ofTop[c.Top]
+		if event == nil {
+			event = c.event()
+			ofTop[c.Top], events = event, append(events, event)
 		}
 		live.Reach(c.File.Path(), c.File.UID, event.Destination)
 		err := from.CheckPieces(ctx, c.Copy)
@@ -126,9 +140,19 @@ func (v *verification) verifyObject(ctx context.Context, from *destination.Fetch
 		}
 	}
 	v.record(&found)
-	if event.Files+event.Failed > 0 {
-		v.env.Record(ctx, event)
+	for _, event := range events {
+		if event.Files+event.Failed > 0 {
+			v.env.Record(ctx, *event)
+		}
 	}
+}
+
+func (c Check) event() *activity.Event {
+	e := &activity.Event{Kind: activity.Verify, Destination: c.Copy.Destination, Object: c.Copy.Object}
+	if c.Top != nil {
+		e.Ino, e.Path = c.Top.Ino, c.Top.Path
+	}
+	return e
 }
 
 // finding is the result of reading a copy.

@@ -44,8 +44,12 @@ func (m *Tasks) drill(ctx context.Context, o Options, r *env.Report) error {
 	fresh := m.destinations.Fresh()
 	var hasCold atomic.Bool
 	m.eachDestination(func(_ int, name string) {
+		if o.leavesOut(name) {
+			return
+		}
 		d := &driller{Tasks: m, name: name, tempDir: dir, size: cmp.Or(o.Sample, defaultSample), report: r}
 		d.destinations = fresh
+		d.skipsSources = len(o.Destinations) > 0
 		d.maxBytes = m.dir.Policy().DrillBytes(name)
 		if err := d.run(ctx); err == errAllCold {
 			hasCold.Store(true)
@@ -85,6 +89,7 @@ type driller struct {
 	size          int   // the greatest number of files in each sample
 	maxBytes      int64 // of all files that are restored
 	hasTooLarge   bool  // a file has more than that alone
+	skipsSources  bool
 	report        *env.Report
 
 	readable, cold, lost, imported sample
@@ -225,7 +230,7 @@ func (d *driller) load(ctx context.Context) (*catalog.Tree, error) {
 // is not left to chance.
 func (d *driller) offer(c *catalog.Tree, e *container.Entry) {
 	best := inode.NewestCopyAt(e, d.name)
-	if origin := inode.SoleOrigin(e); origin != nil {
+	if origin := inode.SoleOrigin(e); origin != nil && !d.skipsSources {
 		d.imported.offer(&container.Entry{Ino: e.Ino, Copies: []container.Copy{*origin}}, d.size)
 	}
 	if best == nil {

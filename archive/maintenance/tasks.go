@@ -41,6 +41,8 @@ type Options struct {
 	Fetch     bool          // drill, repack: ask the stores for cold objects, which may cost money
 	AfterLoss bool          // scrub: mark the files that cannot be checked as damaged
 	Purge     bool          // repack: rewrite each object with old data, and count those that stay as failures
+
+	Destinations []string // verify, drill: only these; default: all
 }
 
 // Tasks does the maintenance as one worker.
@@ -144,6 +146,9 @@ func (m *Tasks) runIfDue(ctx context.Context, task string) error {
 
 // Run does a task and publishes its report.
 func (m *Tasks) Run(ctx context.Context, task string, o Options) (env.Report, error) {
+	if err := m.checkDestinations(&o); err != nil {
+		return env.Report{}, err
+	}
 	return m.run(ctx, task, o, false)
 }
 
@@ -168,7 +173,7 @@ func (m *Tasks) run(ctx context.Context, task string, o Options, isScheduled boo
 			return m.fetchingIf(o.Fetch || o.Rekey).repack(ctx, o, isStill, &r)
 		})
 	}
-	if r.Time = m.env.Now(); ctx.Err() != nil || len(o.Paths) > 0 {
+	if r.Time = m.env.Now(); ctx.Err() != nil || o.isPartial() {
 		return r, cmp.Or(err, ctx.Err())
 	}
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -48,7 +49,7 @@ func (m *Tasks) verify(ctx context.Context, o Options, isScheduled bool, r *env.
 	defer m.countBeside(ctx, o.Paths, func(meter *activity.Meter, f *inode.File) {
 		for _, c := range m.inodes.CopiesInUse(f) {
 			isDue := m.needsReading(c, o.OlderThan) || c.Verified >= began
-			if isDue && m.dir.Policy().Destinations[c.Destination] != "" {
+			if isDue && m.dir.Policy().Destinations[c.Destination] != "" && !o.leavesOut(c.Destination) {
 				meter.Expect(f.Ino, c.Size)
 			}
 		}
@@ -56,7 +57,7 @@ func (m *Tasks) verify(ctx context.Context, o Options, isScheduled bool, r *env.
 	var cold atomic.Int64
 	var once sync.Once
 	m.eachDestination(func(_ int, name string) {
-		olderThan, isWanted := o.OlderThan, true
+		olderThan, isWanted := o.OlderThan, !o.leavesOut(name)
 		if isScheduled {
 			olderThan, isWanted = dueAge(m.dir.Policy(), name)
 		}
@@ -108,17 +109,29 @@ type verifier struct {
 }
 
 func (v *verifier) run(ctx context.Context, paths []string, walked *env.Report) error {
-	err := v.eachFile(ctx, paths, walked, func(f *inode.File) error {
-		v.add(f)
+	visit := func(f *inode.File, top *inode.Top) error {
+		v.add(f, top)
 		if len(v.checks) < verifyBatch && v.memory < verifyMemory {
 			return nil
 		}
 		return v.flush(ctx)
+	}
+	if len(paths) == 0 {
+		err := v.eachFile(ctx, nil, walked, func(f *inode.File) error { return visit(f, nil) })
+		return env.First(err, v.flush(ctx))
+	}
+	named := tops{}
+	for _, path := range paths {
+		_ = named.add(v.Tasks, path) // the walk reports the error
+	}
+	err := v.inodes.Walk(ctx, paths, inode.Brief, walked, func(path string, f *inode.File) error {
+		rel, _ := filepath.Rel(v.env.Volume.Dir(), path) // both are absolute
+		return visit(f, named.above(rel))
 	})
 	return env.First(err, v.flush(ctx))
 }
 
-func (v *verifier) add(f *inode.File) {
+func (v *verifier) add(f *inode.File, top *inode.Top) {
 	for i := range f.Copies {
 		if c := &f.Copies[i]; c.Destination == v.name && c.Version == f.Version && inode.Dissents(&f.Entry, c) {
 			v.reportDissent(f, c.Object)
@@ -126,7 +139,7 @@ func (v *verifier) add(f *inode.File) {
 	}
 	for _, c := range v.inodes.CopiesInUse(f) {
 		if c.Destination == v.name && v.needsReading(c, v.olderThan) {
-			v.checks, v.memory = append(v.checks, inode.Check{File: f, Copy: c}), v.memory+f.Weight()
+			v.checks, v.memory = append(v.checks, inode.Check{File: f, Copy: c, Top: top}), v.memory+f.Weight()
 		}
 	}
 }

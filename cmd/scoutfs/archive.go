@@ -425,7 +425,7 @@ cannot tell that a file is a running program or has a lease.`,
 
 func newArchiveVerify() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "verify [--rate SIZE] [--older-than TIME] {MOUNT [PATH...] | PATH...}",
+		Use:   "verify [--destination NAME]... [--rate SIZE] [--older-than TIME] {MOUNT [PATH...] | PATH...}",
 		Short: "read copies and compare their checksums", Args: cobra.MinimumNArgs(1),
 		Long: `Read the copies of all files, or of those at and below each PATH. Agents replace copies
 that are damaged or missing.`,
@@ -433,6 +433,7 @@ that are damaged or missing.`,
 	}
 	rate := c.Flags().String("rate", "0", "read `SIZE` bytes per second, instead of the policy's rate")
 	age := c.Flags().String("older-than", "0", "leave out copies that were verified within `TIME`")
+	only := addDestinationOption(c)
 	c.RunE = onArchive(func(a *archiveCall) error {
 		n, err := text.ParseSize(*rate)
 		d, ageErr := text.ParseDuration(*age)
@@ -440,14 +441,19 @@ that are damaged or missing.`,
 			return usagef("%v", err)
 		}
 		o := archive.TaskOptions{Paths: a.paths(), Rate: int64(min(n, math.MaxInt64)), OlderThan: d}
+		o.Destinations = *only
 		return a.reportCopies("verified copies of FILES, BYTES, in OBJECTS")(a.Task(a.ctx, "verify", o))
 	})
 	return c
 }
 
+func addDestinationOption(c *cobra.Command) *[]string {
+	return c.Flags().StringArray("destination", nil, "read only the destination `NAME`; can be repeated")
+}
+
 func newArchiveDrill() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "drill [--sample N] [--dir DIR] [--key FILE] [--fetch] MOUNT",
+		Use:   "drill [--destination NAME]... [--sample N] [--dir DIR] [--key FILE] [--fetch] MOUNT",
 		Short: "rehearse a restore", Args: cobra.ExactArgs(1),
 		Example: "  scoutfs archive drill --sample 20 /mnt/archive",
 		Long: `Test each destination by restoring random files from that destination alone, one file at a
@@ -458,8 +464,9 @@ that is online. 'scoutfs archive status' shows the result.`,
 	dir := c.Flags().String("dir", "", "restore into `DIR`, instead of the temporary directory")
 	c.Flags().String("key", "", "use only the saved key in `FILE`, to prove that it suffices")
 	fetch := c.Flags().Bool("fetch", false, "order cold objects for the next drill, which may cost money")
+	only := addDestinationOption(c)
 	c.RunE = onWholeVolume(func(a *archiveCall) error {
-		o := archive.TaskOptions{Sample: int(*n), Dir: *dir, Fetch: *fetch}
+		o := archive.TaskOptions{Sample: int(*n), Dir: *dir, Fetch: *fetch, Destinations: *only}
 		return a.reportCopies("restored and compared FILES, BYTES, from OBJECTS")(a.Task(a.ctx, "drill", o))
 	})
 	return c

@@ -160,8 +160,8 @@ func describeEvent(e *archive.Event, width int) string {
 		text.SafeName(userName(e.Account())), cmp.Or(e.Cause, "-"), base(uint64(e.Bytes)))
 	subject := text.SafeName(e.Path)
 	switch {
-	case e.Path != "":
-	case e.Ino != 0:
+	case e.Path != "" && e.Kind != activity.Verify:
+	case e.Ino != 0 && e.Kind != activity.Verify:
 		subject = fmt.Sprint("inode ", e.Ino)
 	case e.Kind == activity.Policy:
 		subject = describeEdit(e)
@@ -176,6 +176,9 @@ func describeEvent(e *archive.Event, width int) string {
 		subject = e.Destination + ", " + plural(e.Files, "file")
 	default:
 		subject = e.Destination
+	}
+	if e.Kind == activity.Verify && e.Path != "" {
+		subject += " of " + text.SafeName(e.Path)
 	}
 	if len(line)+2+uniseg.StringWidth(subject) > width {
 		line += "\n"
