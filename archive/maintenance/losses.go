@@ -56,33 +56,45 @@ func (m *Tasks) markLosses(ctx context.Context, t *target, s *survey, r *env.Rep
 // older than the survey, so it proves no loss.
 func (l *lossSearch) find(ctx context.Context, s *survey, segments destination.SegmentCounts) error {
 	for id, need := range s.live.in(l.name) {
-		o, isListed := l.covered.Get(id)
-		record := l.audit.Recorded(id)
-		if set := container.SetOf(id); set != "" {
-			o.Size = segments.Bytes(set)
-			record = destination.Record{Listed: record.Segments}
-		}
-		isLong, hasShrunk := o.Size >= need.end, false
-		if l.store.Form().Compress { // a listing does not have the plain size
-			hasShrunk = isListed && o.Size < record.Listed
-			isLong = o.Size > 0 && !hasShrunk && (record.Plain == 0 || record.Plain >= need.end)
-		}
-		if need.end == 0 || isListed && isLong && !segments.Lack(id, need.end) {
+		isWhole, hasShrunk := l.looksWhole(id, need.end, segments)
+		if need.end == 0 || isWhole {
 			continue
 		}
-		o, err := l.store.StatData(ctx, id)
-		if env.Ignore(err, unix.ENOENT) != nil {
+		size, err := l.sizeLeft(ctx, id, hasShrunk)
+		if err != nil {
 			return err
 		}
-		if hasShrunk && (o.Cold || l.store.Traits().WarmIndexes) { // only a fetch would tell what is left
-			o.Size = 0
-		}
-		if o.Size < need.end {
-			l.sizes.Put(id, spill.Key(uint64(o.Size)))
+		if size < need.end {
+			l.sizes.Put(id, spill.Key(uint64(size)))
 			l.hasLoss = true
 		}
 	}
 	return nil
+}
+
+// looksWhole reports whether the listing shows an object with all bytes before end.
+func (t *target) looksWhole(id string, end int64, segments destination.SegmentCounts) (isWhole, hasShrunk bool) {
+	o, isListed := t.covered.Get(id)
+	record := t.audit.Recorded(id)
+	if set := container.SetOf(id); set != "" {
+		o.Size = segments.Bytes(set)
+		record = destination.Record{Listed: record.Segments}
+	}
+	isLong := o.Size >= end
+	if t.store.Form().Compress { // a listing does not have the plain size
+		hasShrunk = isListed && o.Size < record.Listed
+		isLong = o.Size > 0 && !hasShrunk && (record.Plain == 0 || record.Plain >= end)
+	}
+	return isListed && isLong && !segments.Lack(id, end), hasShrunk
+}
+
+// sizeLeft asks the store how many bytes of an object can be relied on.
+func (t *target) sizeLeft(ctx context.Context, id string, hasShrunk bool) (int64, error) {
+	o, err := t.store.StatData(ctx, id)
+	if hasShrunk && (o.Cold || t.store.Traits().WarmIndexes) { // only a fetch would tell what is left
+		o.Size = 0
+	}
+	return o.Size, env.Ignore(err, unix.ENOENT)
 }
 
 func (l *lossSearch) lostCopies(f *inode.File) (list []*container.Copy) {

@@ -47,6 +47,7 @@ If a file or an object fails, a command does the rest of its work and then exits
 	for _, sub := range []*cobra.Command{
 		newArchiveInit(), newArchiveRun(), newArchiveStatus(), newArchiveLs(), newArchiveCheck(),
 		newArchiveStage(), newArchiveCancel(), newArchiveRelease(), newArchiveVerify(), newArchiveDrill(),
+		newArchiveAudit(),
 		newArchiveDump(), newArchiveRepack(), newArchiveRestore(), newArchiveUndelete(), newArchiveScrub(),
 		newArchiveVersions(), newArchiveManifest(), newArchiveTestDestination(), newArchiveImport(),
 		newArchiveReconcile(), newArchiveMount(), newArchiveAccept(), newArchiveTop(), newArchiveLog(),
@@ -97,7 +98,9 @@ func archiveRun(fn func(*archiveCall) error) func(*cobra.Command, []string) erro
 
 // withoutProgress has the commands that print their results as they find them, or that never
 // finish.
-var withoutProgress = []string{"ls", "check", "status", "top", "log", "manifest", "reconcile", "read-unchecked"}
+var withoutProgress = []string{
+	"ls", "check", "status", "top", "log", "manifest", "reconcile", "read-unchecked", "audit",
+}
 
 // startLog chooses the form of the command's log, and shows its progress on a terminal.
 func (a *archiveCall) startLog(w io.Writer) (stop func()) {

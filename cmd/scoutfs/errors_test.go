@@ -96,6 +96,7 @@ var ownErrors = []struct {
 	{"archive cancel PATH all", 1, asksAgent},
 	{"archive release PATH", 1, asksAgent},
 	{"archive verify PATH", 1, needsRoot},
+	{"archive audit PATH", 1, needsRoot},
 	{"archive scrub PATH", 1, needsRoot},
 	{"archive accept PATH", 1, needsRoot},
 	{"archive read-unchecked PATH", 1, needsRoot},

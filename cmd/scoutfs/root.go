@@ -187,6 +187,7 @@ var findsMount = []string{
 	"counters", "data-waiting", "df", "du", "export", "find", "get-allocated-inos", "get-referring-entries",
 	"ino-path", "mounts", "project list", "quorum-status", "quota-list", "read-xattr-index", "read-xattr-totals",
 	"search-xattrs", "statfs", "top", "walk-inodes", "watch", "archive top", "archive log", "lost-jobs",
+	"archive audit",
 }
 
 // defaultMountHelp completes the help of the commands in findsMount.

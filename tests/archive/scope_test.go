@@ -35,6 +35,7 @@ var scopeChecks = map[string]string{
 	"resume":         `warns A resume`,
 	"log":            `A release a b; soon says b/2 A log .; says a/1 A log a; lacks b/2 A log a`,
 	"ls":             `both A ls; A stage .; lacks . A ls --unchecked .`,
+	"audit":          `says 'copy1 +3 ' A audit --by user a b; says 'copy1 +1 ' A audit --by user a`,
 	"check":          `both A check`,
 	"manifest":       `both A manifest`,
 	"stage":          `A release .; says 'staged 3 files' A stage a b; all released c`,
