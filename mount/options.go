@@ -56,6 +56,17 @@ func OptionsHelp() string {
 	return b.String()
 }
 
+// OptionWords returns what a shell can complete. An option that takes a value ends with "=".
+func OptionWords() (words []string) {
+	for i := range optionTable {
+		opt := &optionTable[i]
+		for form := range strings.SplitSeq(opt.kind.usage(opt.name), " | ") {
+			words = append(words, strings.SplitAfter(form, "=")[0])
+		}
+	}
+	return words
+}
+
 func boolNumber(b bool) uint64 {
 	if b {
 		return 1

@@ -4,7 +4,6 @@ package cmdline
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -86,7 +85,7 @@ func Documented(parent *cobra.Command) (list []*cobra.Command) {
 // are part of the description: cobra/doc omits the names of their values, and has no section for
 // the exit status.
 func pageCommand(c *cobra.Command, exitHelp string) *cobra.Command {
-	long, exit := cmp.Or(c.Long, strings.ToUpper(c.Short[:1])+c.Short[1:]+"."), exitHelp
+	long, exit := Description(c), exitHelp
 	if before, rest, ok := strings.Cut(long, "Exit codes:"); ok {
 		codes, after, _ := strings.Cut(rest, "\n\n")
 		long, exit = before+after, strings.TrimPrefix(codes, " ")
@@ -116,25 +115,34 @@ func optionText(f *pflag.Flag) string {
 	if f.Hidden {
 		return ""
 	}
-	value, help := pflag.UnquoteUsage(f)
+	value, help := describeOption(f)
 	term := "**--" + escapeMarkdown(f.Name) + "**"
 	if f.Shorthand != "" {
 		term = "**-" + f.Shorthand + "**, " + term
 	}
 	if value != "" {
-		if strings.HasSuffix(f.Name, "-dir") {
-			value = "DIR"
-		} else if value != strings.ToUpper(value) && !strings.Contains(value, "|") { // the name of a type
-			value = "VALUE"
-		}
 		term += " *" + escapeMarkdown(value) + "*"
+	}
+	return definition(term, help)
+}
+
+// describeOption returns the name of an option's value, which is empty for a switch, and its help.
+func describeOption(f *pflag.Flag) (value, help string) {
+	value, help = pflag.UnquoteUsage(f)
+	switch {
+	case f.Value.Type() == "bool":
+		value = ""
+	case strings.HasSuffix(f.Name, "-dir"):
+		value = "DIR"
+	case value != strings.ToUpper(value) && !strings.Contains(value, "|"): // the name of a type
+		value = "VALUE"
 	}
 	switch f.DefValue {
 	case "", "0", "0s", "false", "[]":
 	default:
 		help += " (default " + f.DefValue + ")"
 	}
-	return definition(term, help)
+	return value, help
 }
 
 func definition(term, text string) string { return term + "\n: " + escapeMarkdown(text) + "\n\n" }
@@ -157,8 +165,7 @@ func Markdown(help string) string {
 		switch {
 		case !strings.HasPrefix(block, "  "):
 			out.WriteString(escapeMarkdown(oneLine(block)) + "\n\n")
-		// a line of fstab has columns too
-		case helpRow.ReplaceAllString(block, "") == "" && !strings.HasPrefix(block, "  /"):
+		case isTable(block):
 			for _, row := range helpRow.FindAllStringSubmatch(block, -1) {
 				out.WriteString(definition("**"+escapeMarkdown(row[1])+"**", oneLine(row[2])))
 			}
@@ -167,6 +174,11 @@ func Markdown(help string) string {
 		}
 	}
 	return out.String()
+}
+
+// isTable reports whether all lines of a block are rows. A line of fstab has columns too.
+func isTable(block string) bool {
+	return helpRow.ReplaceAllString(block, "") == "" && !strings.HasPrefix(block, "  /")
 }
 
 func oneLine(s string) string { return strings.Join(strings.Fields(s), " ") }

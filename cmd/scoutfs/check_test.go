@@ -76,7 +76,7 @@ func TestCheckCommand(t *testing.T) {
 
 func TestCheckCommandFailures(t *testing.T) {
 	meta, data := newImages(t)
-	const try = "Try `check --help' or `check --usage' for more information.\n"
+	const try = "Try `scoutfs check --help' for more information.\n"
 	scoutfs("check", meta).check(t, check.ExitUsage, "", "check: accepts 2 arg(s), received 1\n"+try)
 	scoutfs("check", "--online", meta, data).check(t, check.ExitUsage, "",
 		"check: --online accepts one mount point, received 2 arguments\n"+try)

@@ -51,16 +51,13 @@ func TestUsage(t *testing.T) {
 		t.Errorf("the first level of help does not fit on a screen, or names no command:\n%s", none.errOut)
 	}
 	all := scoutfs("help", "all").out
-	for _, want := range []string{"\nCore admin:\n", "\nAdditional Information:\n", "\nSearch Acceleration:\n",
-		"\nDebugging commands:\n",
-		"                       mkfs  -Q NR,ADDR,PORT [-Q ..] [-f] [-A] [-m SIZE] [-d SIZE] [-z BLOCKS] [-V VERS] " +
-			"META DATA\n" +
-			"                             make a new file system\n",
-		"  get-referring-entries  [-p PATH] INO\n", "\nSupported format version: 1-2\n"} {
-		if !strings.Contains(all, want) {
-			t.Errorf("no %q in\n%s", want, all)
-		}
+	order := regexp.MustCompile(`(?s)\nArchive files:\n.*\n  archive undelete .*\n  mkfs .*\nLow level: .*` +
+		`\n  get-referring-entries .*\nSupported format version: 1-2\n$`)
+	if !order.MatchString(all) {
+		t.Errorf("the commands are not in the order of their tasks:\n%s", all)
 	}
+	scoutfs("version").check(t, 1, "",
+		"scoutfs: unrecognized command: 'version'\nDid you mean --version? `scoutfs help all' lists all commands.\n")
 	scoutfs("frob", "--x", "-y").check(t,
 		1, "", "scoutfs: unrecognized command: 'frob'\n`scoutfs help all' lists all commands.\n")
 	scoutfs("unmount").check(t, 1, "",
@@ -72,7 +69,7 @@ func TestUsage(t *testing.T) {
 }
 
 func TestArgumentErrors(t *testing.T) {
-	const try = "Try `CMD --help' or `CMD --usage' for more information.\n"
+	const try = "Try `scoutfs CMD --help' for more information.\n"
 	for _, v := range []struct {
 		args []string
 		want string

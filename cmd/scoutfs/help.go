@@ -9,23 +9,19 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"scoutfs/cmd/cmdline"
 	"scoutfs/format"
 )
-
-// tasks has the commands that most people need.
-var tasks = []struct{ title, commands string }{
-	{"Archive files", "archive tape"},
-	{"Find and copy files, and manage space", "cp df du find project"},
-	{"Set up a cluster", "mkfs setup mount umount upgrade"},
-	{"Keep it healthy", "health mounts top check fence report"},
-}
 
 // printUsage prints the first level of help.
 func printUsage(w io.Writer, root *cobra.Command) {
 	fmt.Fprintln(w, "usage: scoutfs <command> [<args>]")
 	for _, task := range tasks {
+		if task.common == "" {
+			continue
+		}
 		fmt.Fprintf(w, "\n%s:\n", task.title)
-		for name := range strings.FieldsSeq(task.commands) {
+		for name := range strings.FieldsSeq(task.common) {
 			c, _, _ := root.Find([]string{name}) // the root takes any arguments
 			fmt.Fprintf(w, "  %-7s  %s\n", c.Name(), c.Short)
 		}
@@ -46,57 +42,34 @@ func printFormatVersions(w io.Writer) {
 func addHelp(root *cobra.Command) {
 	all := &cobra.Command{Use: "all", Hidden: true}
 	root.AddCommand(all)
-	help := root.HelpFunc()
-	root.SetHelpFunc(func(c *cobra.Command, args []string) {
+	root.SetHelpFunc(func(c *cobra.Command, _ []string) {
 		switch c {
 		case root:
 			printUsage(c.OutOrStdout(), root)
 		case all:
 			printAllCommands(c.OutOrStdout(), root)
 		default:
-			help(c, args)
+			fmt.Fprint(c.OutOrStdout(), cmdline.HelpPage(c))
 		}
 	})
 }
 
-// printAllCommands prints the second level of help, in the groups and the form of the original.
+// printAllCommands prints the second level of help, with each subcommand.
 func printAllCommands(w io.Writer, root *cobra.Command) {
-	width := 0
-	for _, c := range root.Commands() {
-		width = max(width, len(c.Name()))
-	}
 	fmt.Fprintf(w, "usage: scoutfs <command> [<args>]\n")
-	for _, g := range groups {
-		var list strings.Builder
-		for _, e := range ordered(root) {
-			if e.GroupID == g.ID {
-				_, args, _ := strings.Cut(e.Use, " ")
-				fmt.Fprintf(&list, "  %*s  %s\n  %*s  %s\n", width, e.Name(), args, width, "", e.Short)
+	for _, g := range root.Groups() {
+		var rows []cmdline.Row
+		for _, c := range cmdline.Documented(root) {
+			top := c
+			for top.Parent() != root {
+				top = top.Parent()
+			}
+			if top.GroupID == g.ID && !c.HasAvailableSubCommands() {
+				rows = append(rows, cmdline.Row{Term: commandName(c), Text: c.Short})
 			}
 		}
-		if list.Len() > 0 {
-			fmt.Fprintf(w, "\n%s\n%s", g.Title, list.String())
-		}
+		fmt.Fprintf(w, "\n%s\n%s", g.Title, cmdline.Table(rows))
 	}
+	fmt.Fprint(w, "\n'scoutfs help completion' says how a shell completes these commands.\n")
 	printFormatVersions(w)
-}
-
-// ordered is the commands in the order of their table, then cobra's own.
-func ordered(root *cobra.Command) (list []*cobra.Command) {
-	own := map[string]bool{}
-	for _, e := range commands {
-		name := e.make().Name()
-		own[name] = true
-		for _, c := range root.Commands() {
-			if c.Name() == name {
-				list = append(list, c)
-			}
-		}
-	}
-	for _, c := range root.Commands() {
-		if !own[c.Name()] && !c.Hidden {
-			list = append(list, c)
-		}
-	}
-	return list
 }

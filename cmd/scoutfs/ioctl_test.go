@@ -249,7 +249,7 @@ func TestAllocatedInos(t *testing.T) {
 	scoutfs("get-allocated-inos", "-p", dir, "-s", "-i", "1030").check(t, 0, "1030\n", "")
 	scoutfs("get-allocated-inos", "-p", dir, "-s", "-i", "1026").check(t, 0, "", "")
 	scoutfs("get-allocated-inos", "-p", dir).check(t, 64, "", "get-allocated-inos: option --ino is missing\n"+
-		"Try `get-allocated-inos --help' or `get-allocated-inos --usage' for more information.\n")
+		"Try `scoutfs get-allocated-inos --help' for more information.\n")
 }
 
 func TestFiemap(t *testing.T) {

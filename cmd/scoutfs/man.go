@@ -55,8 +55,8 @@ func writePolicyPage(dir, source string) error {
 
 func writeManual(root *cobra.Command, dir string) error {
 	var list strings.Builder
-	for _, g := range groups {
-		list.WriteString(cmdline.GroupList(g, ordered(root)))
+	for _, g := range root.Groups() {
+		list.WriteString(cmdline.GroupList(g, root.Commands()))
 	}
 	fill := strings.NewReplacer("@COMMANDS@", list.String(), "@OPTIONS@", cmdline.Markdown(mount.OptionsHelp()),
 		"@EXIT@", cmdline.Markdown(exitHelp), "@HELPER_EXIT@", cmdline.Markdown(helperExitHelp))

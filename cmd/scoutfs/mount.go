@@ -36,7 +36,7 @@ read-only devices, such as a snapshot, without a quorum and a network. Options:
 Numbers in parentheses are defaults. Values with commas need double quotes. If this
 program is installed as /sbin/mount.scoutfs, mount(8) and /etc/fstab can use it:
 
-  /dev/vg/data  /mnt/archive  scoutfs  metadev_path=/dev/vg/meta,quorum_slot_nr=0,_netdev  0 0`,
+  /dev/vg/data /mnt scoutfs metadev_path=/dev/vg/meta,quorum_slot_nr=0,_netdev`,
 		Example: "  scoutfs mount -o metadev_path=/dev/vg/meta,quorum_slot_nr=0 /dev/vg/data /mnt/archive",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {

@@ -60,7 +60,7 @@ func TestMountWithoutSlash(t *testing.T) {
 	for line, want := range map[string]string{
 		"df 0.0.0": "'0.0.0' is not in", "read-xattr-index 0.0.0": "'.' is not in",
 		"search-xattrs a/b": "'.' is not in", "read-xattr-index 0.0.0 ./0.0.0": "'./0.0.0' is not in",
-		"df missing": "--usage", "df -p . 0.0.0": "--usage", "umount -p . 0.0.0": "--usage",
+		"df missing": "--help", "df -p . 0.0.0": "--help", "umount -p . 0.0.0": "--help",
 	} {
 		if r := scoutfs(strings.Fields(line)...); !strings.Contains(r.errOut, want) {
 			t.Errorf("%s: %+v, want %q", line, r, want)

@@ -175,7 +175,7 @@ func TestBadQuotaRules(t *testing.T) {
 			"", why+"\nscoutfs: quota-add failed: Invalid argument (22)\n")
 	}
 	scoutfs("quota-add", "-p", dir).check(t, 64, "",
-		"quota-add: option --rule is missing\nTry `quota-add --help' or `quota-add --usage' for more information.\n")
+		"quota-add: option --rule is missing\nTry `scoutfs quota-add --help' for more information.\n")
 	scoutfs("quota-wipe").check(t, 64, "",
-		"quota-wipe: option --path is missing\nTry `quota-wipe --help' or `quota-wipe --usage' for more information.\n")
+		"quota-wipe: option --path is missing\nTry `scoutfs quota-wipe --help' for more information.\n")
 }

@@ -71,7 +71,7 @@ func report(w io.Writer, c *cobra.Command, err error) int {
 		}
 		return exitFailure
 	case errors.As(err, &usage):
-		fmt.Fprintf(w, "%s: %v\nTry `%[1]s --help' or `%[1]s --usage' for more information.\n",
+		fmt.Fprintf(w, "%s: %v\nTry `scoutfs %[1]s --help' for more information.\n",
 			commandName(c), message(c, usage)+archiveHint(c))
 		return exitUsage
 	}
@@ -103,6 +103,9 @@ func isOriginal(c *cobra.Command) bool {
 
 // nearCommands asks whether the user has meant a subcommand of c that resembles name.
 func nearCommands(c *cobra.Command, name string) string {
+	if name == "version" && !c.HasParent() {
+		return "Did you mean --version? "
+	}
 	c.SuggestionsMinimumDistance = min(2, len(name)/3)
 	near := c.SuggestionsFor(name)
 	for _, sub := range c.Commands() {

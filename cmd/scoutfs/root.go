@@ -3,7 +3,6 @@
 package main
 
 import (
-	"cmp"
 	_ "embed"
 	"fmt"
 	"runtime/debug"
@@ -15,90 +14,44 @@ import (
 	"scoutfs/cmd/cmdline"
 )
 
-// Groups of the list of commands.
-const (
-	groupCore   = "core"
-	groupInfo   = "info"
-	groupSearch = "search"
-	groupAgent  = "agent"
-	groupDebug  = "debug"
-)
+type newCommand = func() *cobra.Command
 
-var groups = []*cobra.Group{
-	{ID: groupCore, Title: "Core admin:"},
-	{ID: groupInfo, Title: "Additional Information:"},
-	{ID: groupSearch, Title: "Search Acceleration:"},
-	{ID: groupAgent, Title: "Archival Agent Support:"},
-	{ID: groupDebug, Title: "Debugging commands:"},
-}
-
-// commands are all subcommands in the order of the list.
-var commands = []struct {
-	group string
-	make  func() *cobra.Command
+// tasks has all commands by what people want to do, with the original's low-level ones last.
+var tasks = []struct {
+	title    string
+	common   string // the commands that the first level of help shows
+	commands []newCommand
 }{
-	{groupCore, newMkfsCommand},
-	{groupCore, newChangeVersionCommand},
-	{groupCore, newChangeQuorumCommand},
-	{groupCore, newPrepareDataCommand},
-	{groupCore, newClusterKeyCommand},
-	{groupCore, newResizeCommand},
-	{groupCore, newSetupCommand},
-	{groupCore, newMountCommand},
-	{groupCore, newUmountCommand},
-	{groupCore, newUpgradeCommand},
-	{groupCore, newBlockCommand},
-	{groupCore, newCpCommand},
-	{groupCore, newRmCommand},
-	{groupCore, newTarCommand},
-	{groupCore, newDfCommand},
-	{groupCore, newFreePreallocCommand},
-	{groupCore, newProjectCommand},
-	{groupCore, newQuotaAddCommand},
-	{groupCore, newQuotaDelCommand},
-	{groupCore, newQuotaListCommand},
-	{groupCore, newQuotaWipeCommand},
-	{groupCore, newQuotaRestoreCommand},
-	{groupCore, newCheckCommand},
-	{groupCore, newHealthCommand},
-	{groupCore, newLostJobsCommand},
-	{groupCore, newNotifyCommand},
-	{groupCore, newMountsCommand},
-	{groupCore, newTopCommand},
-	{groupCore, newQuorumStatusCommand},
-	{groupCore, newFencedCommand},
-	{groupCore, newFenceCommand},
-	{groupCore, newReserveCommand},
-	{groupInfo, newStatCommand},
-	{groupInfo, newStatfsCommand},
-	{groupInfo, newCountersCommand},
-	{groupInfo, newListHiddenCommand},
-	{groupInfo, newSearchXattrsCommand},
-	{groupInfo, newReadXattrTotalsCommand},
-	{groupInfo, newReadXattrIndexCommand},
-	{groupSearch, newFindCommand},
-	{groupSearch, newExportCommand},
-	{groupSearch, newWalkInodesCommand},
-	{groupSearch, newInoPathCommand},
-	{groupSearch, newReferringCommand},
-	{groupSearch, newWatchCommand},
-	{groupSearch, newDuCommand},
-	{groupAgent, newArchiveCommand},
-	{groupAgent, newTapeCommand},
-	{groupAgent, newGetAttrXCommand},
-	{groupAgent, newSetAttrXCommand},
-	{groupAgent, newSetattrCommand},
-	{groupAgent, newStageCommand},
-	{groupAgent, newReleaseCommand},
-	{groupAgent, newDataWaitingCommand},
-	{groupAgent, newDataWaitErrCommand},
-	{groupAgent, newMoveBlocksCommand},
-	{groupAgent, newPunchOfflineCommand},
-	{groupAgent, newSysfsBindCommand},
-	{groupDebug, newReportCommand},
-	{groupDebug, newPrintCommand},
-	{groupDebug, newFiemapCommand},
-	{groupDebug, newAllocatedInosCommand},
+	{"Archive files", "archive tape", []newCommand{
+		newArchiveCommand, newTapeCommand,
+	}},
+	{"Find and copy files, and manage space", "cp df du find project", []newCommand{
+		newCpCommand, newRmCommand, newTarCommand, newFindCommand, newExportCommand, newWatchCommand, newDfCommand,
+		newDuCommand, newProjectCommand, newFreePreallocCommand,
+	}},
+	{"Set up a cluster", "mkfs setup mount umount upgrade", []newCommand{
+		newMkfsCommand, newSetupCommand, newMountCommand, newUmountCommand, newUpgradeCommand, newBlockCommand,
+	}},
+	{"Keep it healthy", "health mounts top check fence report", []newCommand{
+		newHealthCommand, newNotifyCommand, newMountsCommand, newTopCommand, newQuorumStatusCommand,
+		newCheckCommand, newLostJobsCommand, newFenceCommand, newFencedCommand, newReportCommand,
+	}},
+	{"Change a volume", "", []newCommand{
+		newResizeCommand, newChangeQuorumCommand, newChangeVersionCommand, newPrepareDataCommand,
+		newClusterKeyCommand, newReserveCommand,
+	}},
+	{"Low level: raw quota rules", "", []newCommand{
+		newQuotaAddCommand, newQuotaDelCommand, newQuotaListCommand, newQuotaWipeCommand, newQuotaRestoreCommand,
+	}},
+	{"Low level: for other archive software", "", []newCommand{
+		newStageCommand, newReleaseCommand, newDataWaitingCommand, newDataWaitErrCommand, newMoveBlocksCommand,
+		newPunchOfflineCommand, newGetAttrXCommand, newSetAttrXCommand, newSetattrCommand, newSysfsBindCommand,
+	}},
+	{"Low level: inspect a volume", "", []newCommand{
+		newStatCommand, newStatfsCommand, newCountersCommand, newWalkInodesCommand, newInoPathCommand,
+		newReferringCommand, newListHiddenCommand, newSearchXattrsCommand, newReadXattrTotalsCommand,
+		newReadXattrIndexCommand, newAllocatedInosCommand, newFiemapCommand, newPrintCommand,
+	}},
 }
 
 func newRootCommand() *cobra.Command {
@@ -117,15 +70,15 @@ func newRootCommand() *cobra.Command {
 			return &unknownCommandError{}
 		},
 	}
-	root.AddGroup(groups...)
-	root.SetHelpCommandGroupID(groupDebug)
-	root.SetCompletionCommandGroupID(groupDebug)
 	root.SetFlagErrorFunc(flagError)
-	for _, e := range commands {
-		c := e.make()
-		c.GroupID = e.group
-		prepare(c)
-		root.AddCommand(c)
+	for _, task := range tasks {
+		root.AddGroup(&cobra.Group{ID: task.title, Title: task.title + ":"})
+		for _, create := range task.commands {
+			c := create()
+			c.GroupID = task.title
+			prepare(c)
+			root.AddCommand(c)
+		}
 	}
 	for _, hidden := range []*cobra.Command{newManCommand(), newWhileAliveCommand()} {
 		prepare(hidden)
@@ -134,6 +87,7 @@ func newRootCommand() *cobra.Command {
 	for _, c := range cmdline.Documented(root) {
 		acceptMount(c)
 		cmdline.AcceptLsAndList(c)
+		addCompletions(c)
 	}
 	addHelp(root)
 	return root
@@ -196,8 +150,7 @@ directory if that is in a volume, or the only mount of this host.`
 
 // addDefaultMountHelp adds defaultMountHelp to the help of a command, before its exit codes.
 func addDefaultMountHelp(c *cobra.Command) {
-	long := cmp.Or(c.Long, strings.ToUpper(c.Short[:1])+c.Short[1:]+".")
-	before, codes, hasCodes := strings.Cut(long, "\n\nExit codes:")
+	before, codes, hasCodes := strings.Cut(cmdline.Description(c), "\n\nExit codes:")
 	c.Long = before + "\n\n" + defaultMountHelp
 	if hasCodes {
 		c.Long += "\n\nExit codes:" + codes

@@ -6,7 +6,7 @@ import "testing"
 
 func TestSysfsBindRefuses(t *testing.T) {
 	scoutfs("sysfs-bind").check(t, 64, "", "sysfs-bind: requires at least 1 arg(s), only received 0\n"+
-		"Try `sysfs-bind --help' or `sysfs-bind --usage' for more information.\n")
+		"Try `scoutfs sysfs-bind --help' for more information.\n")
 	scoutfs("sysfs-bind", "no-such-program", "--option").check(t, 1, "",
 		"'no-such-program' is not in $PATH: no such file or directory\n")
 }

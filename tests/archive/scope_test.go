@@ -32,6 +32,7 @@ var scopeChecks = map[string]string{
 	"status":         `warns A status; (cd a; lacks warning A status)`,
 	"top":            `warns A top`,
 	"pause":          `declined A pause a; A pause -p a; A resume .`,
+	"hold":           `says 'held 2 files' A hold a; lacks /a A hold --list b; chmod u+w b/1; A hold --lift a`,
 	"resume":         `warns A resume`,
 	"log":            `A release a b; soon says b/2 A log .; says a/1 A log a; lacks b/2 A log a`,
 	"ls":             `both A ls; A stage .; lacks . A ls --unchecked .`,
