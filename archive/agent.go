@@ -144,6 +144,7 @@ func (g *agent) start(ctx context.Context) {
 	g.poll(ctx, "examining files", func() error { return g.Copier.DispatchDue(ctx) })
 	g.poll(ctx, "staging", func() error { return g.Recaller.RecallDue(ctx, "") })
 	g.lead(ctx, "releasing", releasePoll, func() error { return sparingly(ctx, g.Releaser.ToWatermark) })
+	g.lead(ctx, "releasing unused files", taskPoll, func() error { return g.Releaser.ReleaseIdle(ctx, g.Worker) })
 	g.loop(ctx, "releasing for writers", state.QueuePoll, func() error { return sparingly(ctx, g.Releaser.ForWriters) })
 	g.lead(ctx, "checking the data device", healPoll, func() error { return g.Tasks.NoticeLoss(ctx) })
 	g.lead(ctx, "healing files", healPoll, func() error {
@@ -246,6 +247,9 @@ func (a *Archive) RunOnce(ctx context.Context, anyAge bool) (r Report, _ error) 
 			if a.Queue.Coordinator() == "" {
 				err = env.First(err, own.Tasks.RunIfDue(ctx, name))
 			}
+		}
+		if a.Queue.Coordinator() == "" {
+			err = env.First(err, a.Releaser.ReleaseIdle(ctx, own.Worker))
 		}
 		return env.First(err, healErr, own.Copier.FindLate())
 	})

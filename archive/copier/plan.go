@@ -71,6 +71,13 @@ func actionFor(e *env.Env, f *inode.File, want policy.Copy, anyAge bool) (action
 	return entryAction(e, f, c), time.Time{}
 }
 
+// NeedsData reports whether a destination must get the data of a file, and whether that waits for
+// the age of the copy.
+func NeedsData(e *env.Env, f *inode.File, want policy.Copy) (needs, waits bool) {
+	action, _ := actionFor(e, f, want, false)
+	return action == writeData || action == awaitAge, action == awaitAge
+}
+
 func hasPresentCopy(f *inode.File) bool {
 	return slices.ContainsFunc(f.Copies, func(c container.Copy) bool { return c.Version == f.Version })
 }
@@ -190,9 +197,23 @@ func Explain(e *env.Env, p *policy.Policy, f *inode.File) (next []string) {
 	case f.Rule.NoRelease:
 		next = append(next, "never release")
 	case f.HasData():
-		next = append(next, fmt.Sprintf("release when the volume is %v%% full", p.Release.High))
+		next = append(next, explainRelease(e, p, f))
 	}
 	return next
+}
+
+func explainRelease(e *env.Env, p *policy.Policy, f *inode.File) string {
+	full := fmt.Sprintf("when the volume is %v%% full", p.Release.High)
+	at, ok := f.ReleaseTime(p)
+	switch {
+	case !ok:
+		return "release " + full
+	case e.Since(at) < 0:
+		return fmt.Sprintf("release after a dump if unused until %s, or %s", at.Local().Format(time.DateTime), full)
+	case f.State() == inode.Releasable:
+		return "release after the next dump"
+	}
+	return "release after the first dump that finds all its copies, or " + full
 }
 
 // agenda collects inodes for later jobs.

@@ -3,8 +3,10 @@
 package inode
 
 import (
+	"slices"
 	"time"
 
+	"scoutfs/archive/policy"
 	"scoutfs/btree/view"
 	"scoutfs/client"
 	"scoutfs/format"
@@ -33,6 +35,24 @@ func (f *File) Use() Use {
 		Ino: f.Ino, Size: f.Size, Online: f.Online,
 		Accessed: time.Unix(max(f.Atime[0], f.Mtime[0]), 0), Touched: f.Touched(), Recalled: f.Recalled,
 	}
+}
+
+// ReleaseTime returns when release_after of the file's rule and min_age have passed, if it is not
+// used again. A file that has arrived with old times counts from its arrival. ok is false if the
+// rule lacks the setting, or the file has no online data.
+func (f *File) ReleaseTime(p *policy.Policy) (_ time.Time, ok bool) {
+	if f.Rule == nil || f.Rule.ReleaseAfter == nil || f.Online == 0 {
+		return time.Time{}, false
+	}
+	u, after, rest := f.Use(), f.Rule.ReleaseAfter.Duration, p.Release.MinAge.Duration
+	ends := []time.Time{u.Last().Add(after), f.Changed().Add(after), u.Touched.Add(rest), u.Recalled.Add(rest)}
+	return slices.MaxFunc(ends, time.Time.Compare), true
+}
+
+// IsIdle reports whether the [File.ReleaseTime] has come.
+func (f *File) IsIdle(p *policy.Policy, now time.Time) bool {
+	at, ok := f.ReleaseTime(p)
+	return ok && !at.After(now)
 }
 
 // UseOf returns what the attributes alone say of the use of a file.

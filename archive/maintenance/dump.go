@@ -246,6 +246,8 @@ func (m *Tasks) writeEntries(ctx context.Context, w io.Writer, s *survey, r *env
 	if err != nil {
 		return err
 	}
+	idle := m.newIdleSearch()
+	defer idle.finish(r)
 	var text bytes.Buffer
 	lines := json.NewEncoder(&text)
 	var stale []format.Ino
@@ -266,6 +268,7 @@ func (m *Tasks) writeEntries(ctx context.Context, w io.Writer, s *survey, r *env
 			return nil
 		}
 		late.Add(f)
+		idle.add(f)
 		s.add(f, wanted)
 		text.Reset()
 		if err := lines.Encode(&f.Entry); err != nil {

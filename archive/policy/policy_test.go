@@ -98,7 +98,7 @@ func TestLaterSettings(t *testing.T) {
 		r.CopyWithin.Duration != day || r.VerifyBeforeRelease.Duration != 0 {
 		t.Errorf("the settings are %+v", p)
 	}
-	for _, key := range []string{"copy_within", "verify_before_release"} {
+	for _, key := range []string{"copy_within", "verify_before_release", "release_after", "keep_deleted"} {
 		if _, err := load(text + "[[rule]]\nno_archive = true\n" + key + " = '1d'"); !errors.Is(err, syscall.EINVAL) {
 			t.Errorf("%s with no_archive: %v", key, err)
 		}
@@ -114,6 +114,16 @@ func TestKeepDeleted(t *testing.T) {
 	}
 	if _, err := load(strings.Replace(New([]string{"/a"}), `"7d"`, `"forever"`, 1)); err == nil {
 		t.Error("a task may run every forever")
+	}
+}
+
+func TestReleaseAfterConflictsWithNoRelease(t *testing.T) {
+	const text = "[destinations]\na = '/a'\n[[rule]]\ncopies = [{ to = 'a' }]\nrelease_after = '90d'\n"
+	if p, err := load(text); err != nil || !p.ReleasesByAge() {
+		t.Errorf("%+v, %v", p, err)
+	}
+	if _, err := load(text + "no_release = true"); !errors.Is(err, syscall.EINVAL) {
+		t.Errorf("with no_release: %v", err)
 	}
 }
 

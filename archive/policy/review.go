@@ -68,13 +68,33 @@ func (p *Policy) Review(mountPoint string) []Finding {
 	return f
 }
 
+// relatimeStep is how far atime can lag behind the last read with the default options of a mount.
+const relatimeStep = 24 * time.Hour
+
 // reviewTimes finds the times of protection that are too short for the tasks which they rely on.
 func (f *findings) reviewTimes(p *Policy) {
 	const advice = "choose a longer time, such as 180d (the unit m means minutes)"
 	m := &p.Maintenance
-	if m.KeepDeleted.Duration/2 < m.DumpEvery.Duration {
-		f.warn("keep_deleted is %v, which is less than two dumps of dump_every = %v, so a repack gives up nearly all "+
-			"deleted files and earlier versions: %s", m.KeepDeleted, m.DumpEvery, advice)
+	reviewKeep := func(where string, keep time.Duration) {
+		if keep/2 < m.DumpEvery.Duration {
+			f.warn("%skeep_deleted is %v, which is less than two dumps of dump_every = %v, so a repack gives up "+
+				"nearly all deleted files and earlier versions: %s", where, keep, m.DumpEvery, advice)
+		}
+	}
+	reviewKeep("", m.KeepDeleted.Duration)
+	for _, r := range p.Rules {
+		if r.keepDeleted != nil {
+			reviewKeep(r.title()+": ", r.keepDeleted.Duration)
+		}
+		switch {
+		case r.ReleaseAfter == nil:
+		case m.DumpEvery.Duration == 0:
+			f.warn("rule %d: no regular dump finds the files for release_after, so they stay online: "+
+				"set dump_every", r.Nr)
+		case r.ReleaseAfter.Duration <= relatimeStep:
+			f.warn("rule %d: release_after is %v, but with relatime only one read a day counts as a use, so files "+
+				"that are in use can be released: %s", r.Nr, r.ReleaseAfter, advice)
+		}
 	}
 	for _, name := range p.Names() {
 		switch lock := lockOf(p.Destinations[name]); {

@@ -32,6 +32,9 @@ type Rule struct {
 	// VerifyBeforeRelease makes a release read the copies again, unless they were verified within
 	// this time. Zero means always, and nil never.
 	VerifyBeforeRelease *Duration `toml:"verify_before_release"`
+	// ReleaseAfter is the time without use after which a file is released although there is room.
+	// Nil means never.
+	ReleaseAfter *Duration `toml:"release_after"`
 	// Fixity is "sha256" if the copies record that digest, and otherwise empty.
 	Fixity string
 
@@ -82,6 +85,13 @@ func (r *Rule) prepare(p *Policy) error {
 	}
 	if r.NoArchive && (r.CopyWithin != nil || r.VerifyBeforeRelease != nil) {
 		return errors.New("copy_within and verify_before_release need copies: remove them, or no_archive")
+	}
+	if r.ReleaseAfter != nil && (r.NoArchive || r.NoRelease) {
+		return errors.New("release_after cannot stand with no_release or no_archive, which keep files online: " +
+			"remove one of them")
+	}
+	if r.keepDeleted != nil && r.NoArchive {
+		return errors.New("keep_deleted needs copies: remove it, or no_archive")
 	}
 	if r.Fixity != "" && r.Fixity != "sha256" {
 		return fmt.Errorf(`fixity is %q: the only choice is "sha256"`, r.Fixity)
@@ -149,6 +159,11 @@ func (p *Policy) Match(f *File) *Rule {
 		}
 	}
 	return &p.defaultRule
+}
+
+// ReleasesByAge reports whether any rule has release_after.
+func (p *Policy) ReleasesByAge() bool {
+	return slices.ContainsFunc(p.Rules, func(r Rule) bool { return r.ReleaseAfter != nil })
 }
 
 // defaultAge is the age of the copies of the default rule, and of the rule that [New] writes.

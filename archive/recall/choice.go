@@ -244,9 +244,10 @@ func (c *choice) mayTake(f *inode.File) bool {
 	return f.State() == inode.Releasable && !c.isWaitedFor(f) && (c.early == nil || c.early(f))
 }
 
-func (c *choice) failed(ino format.Ino, err error) {
+// failed logs why an agent cannot release a file.
+func (r *Releaser) failed(ino format.Ino, err error) {
 	if env.Ignore(err, unix.ESTALE, unix.ETXTBSY, unix.EWOULDBLOCK) != nil { // a file with a lease is in use
-		c.env.Rare.Error("release", "cannot release a file, going on with others: see 'scoutfs archive ls'",
+		r.env.Rare.Error("release", "cannot release a file, going on with others: see 'scoutfs archive ls'",
 			"ino", ino, "err", err)
 	}
 }

@@ -30,6 +30,8 @@ import (
 const (
 	CopyJob   = "copy"
 	RecallJob = "recall"
+	// ReleaseJob has files that a dump has found past release_after of their rule.
+	ReleaseJob = "release"
 )
 
 // QueuePoll is how often an agent looks for jobs.
