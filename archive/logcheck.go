@@ -107,6 +107,10 @@ func (a *Archive) checkLogDestination(ctx context.Context, name string) error {
 		strings.Join(known, ", "))
 }
 
+// DamagedLogFiles returns the damaged files that the queries so far have read. Their events may be
+// wrong or missing.
+func (a *Archive) DamagedLogFiles() []string { return a.log.Damaged() }
+
 var errFoundEvent = errors.New("the log has such an event")
 
 // logHas searches the events of all times.

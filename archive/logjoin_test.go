@@ -187,3 +187,42 @@ func TestLogSaysWhereItsSizeHasCutIt(t *testing.T) {
 		})
 	})
 }
+
+func TestDamagedLogFileStaysAsItIs(t *testing.T) {
+	Simulate(t, func(t *testing.T, w *World) {
+		logCommands(w.Node, 3, "secret")
+		w.Sync()
+		name := w.List(logDir)[0]
+		path := logDir + "/" + name
+		w.Rot(path, int64(strings.Index(string(w.ReadUnchecked(path)), "secret"))) // the line stays valid
+		rotten := string(w.ReadUnchecked(path))
+		for range 2 {
+			w.Run(pruneLog)
+			w.ExpectFailure(erasePaths, name)
+		}
+		names := w.List(logDir)
+		if len(names) != 2 || string(w.ReadUnchecked(path)) != rotten {
+			t.Errorf("the log has the files %q, or the damaged one has changed", names)
+		}
+		w.Run(func(ctx context.Context, a *Archive) (Report, error) {
+			events, paths := 0, 0
+			_, err := a.Log(ctx, recalls, func(e *Event) error {
+				events, paths = events+1, paths+min(len(e.Path), 1)
+				return nil
+			})
+			damaged := a.DamagedLogFiles()
+			if events != 3 || paths != 1 || !slices.Equal(damaged, []string{Mounted(path)}) {
+				t.Errorf("%d events with %d paths, and the damaged files %q", events, paths, damaged)
+			}
+			return Report{}, err
+		})
+		_, notices, err := FaultsIn(t.Context(), w.Process().Env)
+		hasNotice := len(notices) == 1 && notices[0].Code == "archive_log_damaged"
+		if err != nil || w.HasFault("archive_damaged") || !hasNotice {
+			t.Errorf("health has %v and %v, %v", w.Faults(), notices, err)
+		}
+		w.Mount.JumpClock(401 * oneDay)
+		w.Run(pruneLog)
+		w.ExpectNames(logDir, "")
+	})
+}

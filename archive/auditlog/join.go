@@ -5,6 +5,7 @@ package auditlog
 import (
 	"bytes"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -93,7 +94,7 @@ func (l *Log) join(ctx context.Context) error {
 	return nil
 }
 
-// joinFiles replaces files, of which the last one has changed last.
+// joinFiles replaces files, of which the last one has changed last. It leaves damaged ones alone.
 func (l *Log) joinFiles(ctx context.Context, dir format.Ino, list []file) error {
 	v := l.env.Volume
 	draft := draftPrefix + l.env.NewID()
@@ -102,8 +103,8 @@ func (l *Log) joinFiles(ctx context.Context, dir format.Ino, list []file) error 
 		return err
 	}
 	defer func() { _ = l.remove(dir, draft) }() // otherwise a later join removes it
-	b, err := l.concatenate(ctx, dir, list)
-	if err != nil {
+	b, list, err := l.concatenate(ctx, dir, list)
+	if len(list) < 2 || err != nil {
 		return err
 	}
 	name := env.IDAt(env.TimeOf(slices.MinFunc(list, compareNames).name)) + "-" + env.RandomName() + joinedSuffix
@@ -127,13 +128,18 @@ func (l *Log) joinFiles(ctx context.Context, dir format.Ino, list []file) error 
 	return nil
 }
 
-func (l *Log) concatenate(ctx context.Context, dir format.Ino, list []file) (joined []byte, _ error) {
+// concatenate also returns the files whose lines it has taken.
+func (l *Log) concatenate(ctx context.Context, dir format.Ino, list []file) (joined []byte, good []file, _ error) {
 	isTaken := make(map[string]bool)
 	for _, f := range list {
 		b, err := l.contents(dir, f)
-		if err := env.First(err, ctx.Err()); err != nil {
-			return nil, err
+		if errors.Is(err, errDamaged) {
+			continue
 		}
+		if err := env.First(err, ctx.Err()); err != nil {
+			return nil, nil, err
+		}
+		good = append(good, f)
 		for _, part := range partsOf(f.name, b) {
 			if !isTaken[part.name] {
 				isTaken[part.name] = true
@@ -141,7 +147,7 @@ func (l *Log) concatenate(ctx context.Context, dir format.Ino, list []file) (joi
 			}
 		}
 	}
-	return joined, nil
+	return joined, good, nil
 }
 
 // removeDrafts removes the drafts of at least an age, and reports whether a younger one is left.

@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,11 +24,17 @@ import (
 // clockSlack is how far the times of a file's lines may lie from those of its name and its inode.
 const clockSlack = time.Minute
 
+// errDamaged says that a file has a bad chunk, or has lost its data. Such a file is never joined or
+// written to, since that would give its wrong bytes good checksums.
+var errDamaged = errors.New("the file is damaged")
+
 // contents returns the whole lines of a file. Its writer may be in the middle of a further one.
+// With errDamaged come the lines that can be read unchecked.
 func (l *Log) contents(dir format.Ino, f file) ([]byte, error) {
 	b, err := l.env.Volume.ReadFile(dir, f.name, 2*maxFile)
 	if errors.Is(err, unix.EIO) {
 		b, err = l.damagedContents(f)
+		err = cmp.Or(env.Ignore(err, unix.EIO), errDamaged)
 	}
 	return b[:bytes.LastIndexByte(b, '\n')+1], env.Wrap(err, "read %s", l.dir.Path(Dir, f.name))
 }
@@ -40,7 +47,7 @@ func (l *Log) damagedContents(f file) ([]byte, error) {
 	for part := range slices.Chunk(b, 1<<20) {
 		n, err := l.env.Volume.ReadUnchecked(f.ino, 0, int64(off), part)
 		if err != nil {
-			return nil, err
+			return b[:off], err
 		}
 		off += n
 	}
@@ -114,6 +121,16 @@ func (l *Log) Read(ctx context.Context, since, until time.Time, fn func(*activit
 	return r.lost, ctx.Err()
 }
 
+// Damaged returns the paths of the damaged files that [Log.Read] has met. Their events may be wrong
+// or missing.
+func (l *Log) Damaged() (paths []string) {
+	for path := range l.damaged.Range {
+		paths = append(paths, path.(string))
+	}
+	slices.Sort(paths)
+	return paths
+}
+
 // reader is one call of [Log.Read].
 type reader struct {
 	*Log
@@ -162,7 +179,12 @@ func (r *reader) openNext() (err error) {
 		n, _ := strconv.ParseInt(count, 10, 64)
 		r.lost += n
 	} else if f.ino != 0 {
-		switch f.lines, err = r.contents(r.logDir, f); {
+		f.lines, err = r.contents(r.logDir, f)
+		if errors.Is(err, errDamaged) {
+			r.damaged.Store(r.dir.Path(Dir, f.name), nil)
+			err = nil
+		}
+		switch {
 		case env.IsGone(err): // it may be a part of a new joined file
 			return r.list()
 		case err != nil:
@@ -180,16 +202,22 @@ func (r *reader) openNext() (err error) {
 }
 
 // ErasePaths takes the paths of deleted files out of the log, and blanks damaged lines. Each line
-// keeps its length, so the writers can go on appending, and a kill spoils at most one line.
+// keeps its length, so the writers can go on appending, and a kill spoils at most one line. If a
+// file is damaged, it does the other files and then fails.
 func (l *Log) ErasePaths(ctx context.Context) error {
 	if err := l.Flush(); err != nil {
 		return err
 	}
 	known := make(map[string]bool)
+	var damage error
 	dir, list, err := l.files(known)
 	for err == nil {
 		for _, f := range list {
-			if err := env.IgnoreGone(l.erasePathsOf(ctx, dir, f)); err != nil {
+			switch err := env.IgnoreGone(l.erasePathsOf(ctx, dir, f)); {
+			case errors.Is(err, errDamaged):
+				damage = fmt.Errorf("paths of deleted files may stay in the audit log: remove this file of it, "+
+					"and purge again: %w", err)
+			case err != nil:
 				return env.Wrap(err, "erase the paths in %s", l.dir.Path(Dir, f.name))
 			}
 		}
@@ -203,7 +231,7 @@ func (l *Log) ErasePaths(ctx context.Context) error {
 			break
 		}
 	}
-	return err
+	return cmp.Or(err, damage)
 }
 
 func (l *Log) erasePathsOf(ctx context.Context, dir format.Ino, f file) error {

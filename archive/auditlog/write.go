@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -47,6 +48,8 @@ const (
 type Log struct {
 	env *env.Env
 	dir *state.Dir
+
+	damaged sync.Map // see [Log.Damaged]
 
 	writing env.Lock // guards the rest
 	file    format.Ino

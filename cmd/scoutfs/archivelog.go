@@ -139,6 +139,10 @@ func (a *archiveCall) printLog(q archive.LogQuery, by []string) (err error) {
 	}
 	flushErr := out.Flush() // the events before a failure are printed too
 	err = cmp.Or(err, flushErr)
+	for _, path := range a.DamagedLogFiles() {
+		fmt.Fprintf(a.c.ErrOrStderr(), "warning: a file of the log is damaged, so its events may be wrong or "+
+			"missing: %s\n", text.SafeName(path))
+	}
 	if lost > 0 {
 		fmt.Fprintf(a.c.ErrOrStderr(), "warning: the log lacks %s of this time, which were damaged or could not be "+
 			"written\n", plural(lost, "line"))

@@ -29,6 +29,7 @@ var healthNotices = []health.Check{
 	{Code: "boot_needs_help", Summary: "the next boot may not bring the mount or its agent back"},
 	{Code: "fencing_unchecked", Summary: "a host is fenced in a way that cannot be probed"},
 	{Code: "archive_copies_together", Summary: "destinations of one rule have the same file system, bucket or program"},
+	{Code: "archive_log_damaged", Summary: "a read has met a bad chunk in the audit log"},
 	{Code: "archive_paused", Summary: "the copies and the maintenance of the archive are paused"},
 	{Code: "cluster_key_changing", Summary: "the leader is turning the key on or off, or rotating it"},
 	{Code: "mount_without_key", Summary: "the leader has refused a mount without the key in the last minute"},
