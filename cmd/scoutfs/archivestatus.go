@@ -126,6 +126,7 @@ type listedFile struct {
 	Raw       []byte              `json:"path_base64,omitempty"`
 	Findings  []policyFinding     `json:"findings,omitempty"`
 	Downloads []archive.Downloads `json:"yearly_downloads,omitempty"`
+	Summary   *archive.Forecast   `json:"summary,omitempty"`
 }
 
 type policyFinding struct {
@@ -146,7 +147,7 @@ func (a *archiveCall) list(first listedFile, describe func(*archive.FileStatus) 
 		for i, line := range lines {
 			lines[i] = text.SafeLine(line)
 		}
-		file := listedFile{s, notText([]byte(s.Path)), first.Findings, first.Downloads}
+		file := listedFile{s, notText([]byte(s.Path)), first.Findings, first.Downloads, first.Summary}
 		a.print(file, "%s", strings.Join(lines, "\n"))
 		first = listedFile{}
 		return nil
@@ -217,54 +218,4 @@ func pendingSteps(s *archive.FileStatus) []string {
 		return nil
 	}
 	return s.Next[:len(s.Next)-1]
-}
-
-func newArchiveCheck() *cobra.Command {
-	c := &cobra.Command{
-		Use: "check [--policy FILE] [PATH...]", Short: "say what the policy does with files, and why",
-		Long: `Check the policy file, then print the rule and the next steps for the files at and below
-each PATH. Nothing is copied or released.
-
-Warnings, and mistakes that leave files unprotected, are printed on standard error. With
---json the first object also has them, as 'findings' with severity and message. The
-command exits with 1 if there is a mistake. A note for each bucket says how many bytes a
-year the policy reads from it, which --json has as 'yearly_downloads'.`,
-		Example: "  scoutfs archive check --policy new.toml /mnt/archive/projects",
-	}
-	file := c.Flags().String("policy", "", "try `FILE` instead of the volume's policy")
-	c.RunE = onArchive(func(a *archiveCall) error {
-		if err := a.UsePolicy(*file); err != nil {
-			return err
-		}
-		return a.checkPolicy()
-	})
-	return c
-}
-
-func (a *archiveCall) checkPolicy() error {
-	review, reviewErr := a.Review(a.ctx)
-	var findings []policyFinding
-	mistakes := int64(0)
-	for _, r := range review {
-		f := policyFinding{"warning", r.Text}
-		if !r.Warning {
-			f.Severity, mistakes = "mistake", mistakes+1
-		}
-		findings = append(findings, f)
-		fmt.Fprintf(a.c.ErrOrStderr(), "%s: %s\n", f.Severity, text.SafeName(f.Message))
-	}
-	downloads, err := a.reportDownloads()
-	reviewErr = cmp.Or(reviewErr, err)
-	err = a.list(listedFile{Findings: findings, Downloads: downloads}, func(s *archive.FileStatus) []string {
-		steps := strings.Join(s.Next, "; ")
-		return []string{fmt.Sprintf("%s: %s by %s: %s", text.SafeName(s.Path), s.State, s.Rule, steps)}
-	})
-	switch {
-	case err != nil:
-		return err
-	case mistakes > 0 && reviewErr == nil:
-		return fmt.Errorf("the policy has %s: correct what the lines above name",
-			plural(mistakes, "mistake"))
-	}
-	return reviewErr
 }
