@@ -155,7 +155,8 @@ func TestRestoreBringsBackLimits(t *testing.T) {
 		w.Symlink("a", "lab/sub/link")
 		w.Run(RunNow)
 		tree := quota.Tree{Volume: w.Process().Env.Projects, Dir: w.Stat("lab").Ino}
-		if err := tree.Set(quota.Change{Bytes: new(uint64(1 << 20)), Inodes: new(uint64(2))}); err != nil {
+		limits := quota.Change{Bytes: new(uint64(1 << 20)), Inodes: new(uint64(2)), Total: new(uint64(2 << 20))}
+		if err := tree.Set(limits); err != nil {
 			t.Fatal(err)
 		}
 		w.Run(RunNow)

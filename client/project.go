@@ -15,14 +15,15 @@ const ProjectTotal = format.ProjectTotal
 
 // ProjectUsage returns what counts for a project. Of other mounts it includes only what they have
 // committed, which after [Mount.Search] is all that was durable. ENOTTY if the daemon does not
-// count projects.
-func (m *Mount) ProjectUsage(id uint64) (bytes, inodes uint64, err error) {
-	buf := make([]byte, format.ProjectHeadSize)
-	_, err = m.inodeCall(&format.InodeArgs{Op: format.OpProjectUsage, Flags: format.UsageAsIs, Version: id}, buf)
+// count projects. If it does not count offline bytes, Total is [format.NoProjectLimit].
+func (m *Mount) ProjectUsage(id uint64) (format.ProjectUse, error) {
+	le := binary.LittleEndian
+	buf := le.AppendUint64(make([]byte, format.ProjectHeadSize), format.NoProjectLimit)
+	_, err := m.inodeCall(&format.InodeArgs{Op: format.OpProjectUsage, Flags: format.UsageAsIs, Version: id}, buf)
 	if err == unix.EINVAL {
 		err = unix.ENOTTY
 	}
-	return binary.LittleEndian.Uint64(buf), binary.LittleEndian.Uint64(buf[8:]), err
+	return format.ProjectUse{Bytes: le.Uint64(buf), Inodes: le.Uint64(buf[8:]), Total: le.Uint64(buf[16:])}, err
 }
 
 // CountProject makes some entries of dir count for a project, from position pos on. It returns the

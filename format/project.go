@@ -18,10 +18,11 @@ const ProjectTotal = 7703
 const (
 	totalUsage    = 1
 	totalCounting = 2 // no xattr adds to this total, so its rule refuses nothing
+	totalOffline  = 3 // its rule limits the sum of this total and of the usage
 )
 
 const (
-	// ProjectUsagePrefix starts the name of the xattr that has the bytes of an inode's data blocks.
+	// ProjectUsagePrefix starts the names of the xattrs that have the bytes of an inode.
 	ProjectUsagePrefix = "scoutfs.hide.srch.totl.project.7703.1."
 	// ProjectTopXattr marks the top directory of a project. Its value is the project, in decimal.
 	ProjectTopXattr = "scoutfs.hide.srch.project.top"
@@ -37,10 +38,30 @@ func ProjectUsageXattr(id uint64) string { return ProjectUsagePrefix + strconv.F
 // count is its inodes.
 func ProjectUsageTotal(id uint64) [3]uint64 { return [3]uint64{ProjectTotal, totalUsage, id} }
 
-// ProjectLimits is what the rules say about a project.
-type ProjectLimits struct {
+// ProjectOfflineXattr returns the name of the xattr that has the offline bytes of a counted inode.
+// Because of its prefix, earlier releases protect it too, and keep it out of their archives.
+func ProjectOfflineXattr(id uint64) string {
+	return ProjectUsagePrefix + "offline.7703.3." + strconv.FormatUint(id, 10)
+}
+
+// ProjectOfflineTotal returns the name of the total whose sum is the offline bytes of a project.
+func ProjectOfflineTotal(id uint64) [3]uint64 { return [3]uint64{ProjectTotal, totalOffline, id} }
+
+// ProjectUse is what counts for a project.
+type ProjectUse struct {
 	Bytes, Inodes uint64
-	Counting      bool // the tree may still have inodes that are not counted
+	Total         uint64 // Bytes and the offline bytes
+}
+
+// ProjectLimits is what the rules say about a project. It limits the fields of [ProjectUse].
+type ProjectLimits struct {
+	Bytes, Inodes, Total uint64
+	Counting             bool // the tree may still have inodes that are not counted
+}
+
+// NoProjectLimits returns the limits that refuse nothing.
+func NoProjectLimits() ProjectLimits {
+	return ProjectLimits{Bytes: NoProjectLimit, Inodes: NoProjectLimit, Total: NoProjectLimit}
 }
 
 func projectRule(kind, id uint64, op uint8, limit uint64) QuotaRule {
@@ -67,13 +88,17 @@ func (l ProjectLimits) Rules(id uint64) (rules []QuotaRule) {
 	if l.Inodes != NoProjectLimit {
 		rules = append(rules, projectRule(totalUsage, id, QuotaOpInode, l.Inodes))
 	}
+	if l.Total != NoProjectLimit {
+		rules = append(rules, projectRule(totalOffline, id, QuotaOpData, l.Total))
+	}
 	return append(rules, projectRule(totalUsage, id, QuotaOpData, l.Bytes))
 }
 
 // ProjectOf returns the project whose limits r is a part of, or 0 for any other rule.
 func ProjectOf(r *QuotaRule) uint64 {
 	kind, id := r.NameVal[1], r.NameVal[2]
-	if kind != totalUsage && kind != totalCounting || r.Clean() != projectRule(kind, id, r.Op, r.Limit) {
+	isKnown := kind == totalUsage || kind == totalCounting || kind == totalOffline && r.Op == QuotaOpData
+	if !isKnown || r.Clean() != projectRule(kind, id, r.Op, r.Limit) {
 		return 0
 	}
 	return id
@@ -93,11 +118,13 @@ func SplitQuotaRules(rules []QuotaRule) (projects map[uint64]ProjectLimits, othe
 		}
 		l, ok := projects[id]
 		if !ok {
-			l = ProjectLimits{Bytes: NoProjectLimit, Inodes: NoProjectLimit}
+			l = NoProjectLimits()
 		}
 		switch {
 		case r.NameVal[1] == totalCounting:
 			l.Counting = true
+		case r.NameVal[1] == totalOffline:
+			l.Total = min(l.Total, r.Limit)
 		case r.Op == QuotaOpData:
 			l.Bytes = min(l.Bytes, r.Limit)
 		default:

@@ -9,7 +9,8 @@ import (
 	"scoutfs/format"
 )
 
-// projectUsage stores the bytes and the inodes of the project a.Version.
+// projectUsage stores the bytes and the inodes of the project a.Version, and its total bytes if
+// the buffer has room for them.
 func (r *request) projectUsage(a *format.InodeArgs) error {
 	if a.Length < format.ProjectHeadSize {
 		return syscall.EINVAL
@@ -18,12 +19,16 @@ func (r *request) projectUsage(a *format.InodeArgs) error {
 	if a.Flags&format.UsageAsIs != 0 {
 		usage = r.f.vol.ProjectUsageAsIs
 	}
-	bytes, inodes, err := usage(&r.caller, a.Version)
+	use, err := usage(&r.caller, a.Version)
 	if err != nil {
 		return err
 	}
 	le := binary.LittleEndian
-	return r.mem.write(a.Ptr, le.AppendUint64(le.AppendUint64(nil, bytes), inodes))
+	b := le.AppendUint64(le.AppendUint64(nil, use.Bytes), use.Inodes)
+	if a.Length >= format.ProjectHeadSize+8 {
+		b = le.AppendUint64(b, use.Total)
+	}
+	return r.mem.write(a.Ptr, b)
 }
 
 // countProject counts as many entries of a directory as the buffer has room for inode numbers.

@@ -99,7 +99,12 @@ func (p *projectOp) usageOf(s *inodeEdit) (bytes int64, isCounted bool, err erro
 	if !mayBeCounted(&s.in) {
 		return 0, false, nil
 	}
-	x, val, err := p.op.findXattr(s.lk, s.ino, format.ProjectUsageXattr(s.in.Proj))
+	return p.bytesIn(s, format.ProjectUsageXattr(s.in.Proj))
+}
+
+// bytesIn returns the value of a usage xattr.
+func (p *projectOp) bytesIn(s *inodeEdit, name string) (bytes int64, exists bool, _ error) {
+	x, val, err := p.op.findXattr(s.lk, s.ino, name)
 	if err == errNoAttr {
 		return 0, false, nil
 	}
@@ -126,6 +131,11 @@ func (p *projectOp) storeUsage(s *inodeEdit, name string, val []byte) error {
 // setUsage makes s count for its project. If it did not before, the caller stores the inode.
 func (p *projectOp) setUsage(s *inodeEdit, bytes int64) error {
 	s.in.NextXattrID = max(s.in.NextXattrID, countedIDs)
+	if s.in.OfflineBlocks != 0 || s.old.OfflineBlocks != 0 {
+		if _, err := p.setOffline(s, offlineBytes(&s.in)); err != nil {
+			return err
+		}
+	}
 	return p.storeUsage(s, format.ProjectUsageXattr(s.in.Proj), strconv.AppendInt(nil, bytes, 10))
 }
 
@@ -135,7 +145,7 @@ func (p *projectOp) chargeBlocks(s *inodeEdit, w *window) error {
 		return nil
 	}
 	added := mappedBytes(w.cur...) - mappedBytes(w.old...)
-	if added == 0 {
+	if added == 0 && s.in.OfflineBlocks == s.old.OfflineBlocks {
 		return nil
 	}
 	bytes, isCounted, err := p.usageOf(s)
@@ -187,23 +197,25 @@ func (p *projectOp) alloc(project uint64, at alloc.Place, want uint64) (format.B
 	if project == 0 {
 		return p.op.allocData(at, want)
 	}
-	key := accountKey{project, projectBytes}
-	bytes, err := p.reserve(key, format.SmallSize, int64(want)<<format.SmallShift)
+	bytes, err := p.reserveBlocks(project, int64(want)<<format.SmallShift)
 	if err != nil {
 		return 0, 0, err
 	}
 	blkno, got, err := p.op.allocData(at, uint64(bytes)>>format.SmallShift)
-	p.unreserve(key, bytes-int64(got)<<format.SmallShift)
+	unused := bytes - int64(got)<<format.SmallShift
+	p.unreserve(accountKey{project, projectBytes}, unused)
+	p.unreserve(accountKey{project, projectTotal}, unused)
 	return blkno, got, err
 }
 
 // reserveAll sets aside room for bytes and inodes in a project, or fails with EDQUOT.
 func (p *projectOp) reserveAll(project uint64, bytes, inodes int64) error {
-	if _, err := p.reserve(accountKey{project, projectInodes}, inodes, inodes); err != nil {
-		return err
+	for of, n := range [...]int64{projectBytes: bytes, projectInodes: inodes, projectTotal: bytes} {
+		if _, err := p.reserve(accountKey{project, resource(of)}, n, n); err != nil {
+			return err
+		}
 	}
-	_, err := p.reserve(accountKey{project, projectBytes}, bytes, bytes)
-	return err
+	return nil
 }
 
 // isRecall reports whether a stage may exceed a limit. Archive software must always be able to
@@ -228,7 +240,7 @@ func (p *projectOp) inherit(dir, s *inodeEdit) error {
 		return err
 	}
 	s.in.Proj = dir.in.Proj
-	if err := p.reserveAll(s.in.Proj, 0, 1); err != nil {
+	if err := p.reserveInode(s.in.Proj, s, 0); err != nil {
 		return err
 	}
 	return p.setUsage(s, 0)
@@ -256,6 +268,9 @@ func (p *projectOp) countRecreated(dir, s *inodeEdit) error {
 // leave stops counting s, and gives it another project. The caller stores the inode.
 func (p *projectOp) leave(s *inodeEdit, id uint64) error {
 	_, isCounted, err := p.usageOf(s)
+	if isCounted && err == nil {
+		_, err = p.setOffline(s, 0)
+	}
 	if isCounted && err == nil {
 		err = p.storeUsage(s, format.ProjectUsageXattr(s.in.Proj), nil)
 	}
@@ -349,7 +364,7 @@ func (p *projectOp) adopt(s, dir *inodeEdit, id uint64) error {
 		return err
 	}
 	if !p.rules.projects[id].Counting { // otherwise the file may be in the tree already
-		if err := p.reserveAll(id, bytes, 1); err != nil {
+		if err := p.reserveInode(id, s, bytes); err != nil {
 			return err
 		}
 	}

@@ -4,6 +4,7 @@ package volume
 
 import (
 	"math"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -129,15 +130,20 @@ func (p *projectOp) recount(s *inodeEdit, id uint64) (changed bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if old, isCounted, err := p.usageOf(s); err != nil || isCounted && old == bytes {
-		return changed, err
+	old, isCounted, err := p.usageOf(s)
+	if err == nil && (!isCounted || old != bytes) {
+		changed, err = true, p.setUsage(s, bytes)
 	}
-	return true, p.setUsage(s, bytes)
+	if err != nil {
+		return false, err
+	}
+	wasStale, err := p.setOffline(s, offlineBytes(&s.in))
+	return changed || wasStale, err
 }
 
 // otherUsages returns the names of the usage xattrs of s for other projects than id.
 func (p *projectOp) otherUsages(s *inodeEdit, id uint64) (names []string, err error) {
-	own := format.ProjectUsageXattr(id)
+	own := []string{format.ProjectUsageXattr(id), format.ProjectOfflineXattr(id)}
 	for key, more := format.KeyXattr(s.ino, 0, 0, 0), s.in.NextXattrID != 0; more; key, more = afterXattr(key) {
 		b, err := p.op.nextXattr(s.lk, &key)
 		if notFound(err) {
@@ -146,7 +152,7 @@ func (p *projectOp) otherUsages(s *inodeEdit, id uint64) (names []string, err er
 		if err != nil {
 			return nil, err
 		}
-		if name := string(b); strings.HasPrefix(name, format.ProjectUsagePrefix) && name != own {
+		if name := string(b); strings.HasPrefix(name, format.ProjectUsagePrefix) && !slices.Contains(own, name) {
 			names = append(names, name)
 		}
 	}

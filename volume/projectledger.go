@@ -35,12 +35,16 @@ type resource uint8
 const (
 	projectBytes resource = iota
 	projectInodes
+	projectTotal // online and offline bytes
+	resources
 )
 
 // The amount in which a resource is given out, and the smallest share of it.
 var (
-	resourceUnit = [...]int64{projectBytes: format.SmallSize, projectInodes: 1}
-	leastShare   = [...]int64{projectBytes: maxStep * format.SmallSize, projectInodes: 64}
+	resourceUnit = [...]int64{projectBytes: format.SmallSize, projectInodes: 1, projectTotal: format.SmallSize}
+	leastShare   = [...]int64{
+		projectBytes: maxStep * format.SmallSize, projectInodes: 64, projectTotal: maxStep * format.SmallSize,
+	}
 )
 
 // errShareSpent makes a change commit and start again.
@@ -104,16 +108,25 @@ func (l *ledger) account(key accountKey, seq uint64) *account {
 }
 
 // committedUse reads what all mounts have committed for a project.
-func (v *Volume) committedUse(id uint64) (use [2]int64, err error) {
-	name := format.ProjectUsageTotal(id)
-	key := format.KeyTotl(name[0], name[1], name[2])
-	var total [1]txn.WeakItem
+func (v *Volume) committedUse(id uint64) (use [resources]int64, err error) {
+	var totals [2]txn.WeakItem
 	v.weak.Drop()
 	defer v.weak.Drop() // this state lacks what records have made durable, which other readers need
-	if n, err := v.weak.Read(&key, &key, total[:]); err != nil || n == 0 {
-		return use, err
+	for i, name := range [...][3]uint64{format.ProjectUsageTotal(id), format.ProjectOfflineTotal(id)} {
+		key := format.KeyTotl(name[0], name[1], name[2])
+		n, err := v.weak.Read(&key, &key, totals[i:i+1])
+		if err != nil {
+			return use, err
+		}
+		if n == 0 {
+			totals[i] = txn.WeakItem{}
+		}
 	}
-	return [2]int64{projectBytes: int64(total[0].Totl.Total), projectInodes: int64(total[0].Totl.Count)}, nil
+	online, offline := totals[0].Totl, totals[1].Totl
+	return [...]int64{
+		projectBytes: int64(online.Total), projectInodes: int64(online.Count),
+		projectTotal: int64(online.Total + offline.Total),
+	}, nil
 }
 
 // refresh reads the total of an account, and so begins a new share.
@@ -140,7 +153,7 @@ func (p *projectOp) chargeOf(key accountKey) *charge {
 // limitOf returns the limit of an account, if it has one.
 func (p *projectOp) limitOf(key accountKey) (limit int64, ok bool) {
 	l, ok := p.rules.projects[key.id]
-	n := [...]uint64{projectBytes: l.Bytes, projectInodes: l.Inodes}[key.of]
+	n := [...]uint64{projectBytes: l.Bytes, projectInodes: l.Inodes, projectTotal: l.Total}[key.of]
 	return int64(n), ok && n < math.MaxInt64/2
 }
 
@@ -202,9 +215,13 @@ func (p *projectOp) unreserve(key accountKey, n int64) {
 
 // noteTotal tells the ledger of a change of a total, if that is the usage of a project.
 func (p *projectOp) noteTotal(name [3]uint64, total, count uint64) {
-	if id := name[2]; name == format.ProjectUsageTotal(id) {
+	switch id := name[2]; name {
+	case format.ProjectUsageTotal(id):
 		p.chargeOf(accountKey{id, projectBytes}).added += int64(total)
 		p.chargeOf(accountKey{id, projectInodes}).added += int64(count)
+		fallthrough
+	case format.ProjectOfflineTotal(id):
+		p.chargeOf(accountKey{id, projectTotal}).added += int64(total)
 	}
 }
 
@@ -251,23 +268,23 @@ func (p *projectOp) makeRoom(err error, hasWaited *bool) (again bool, _ error) {
 // ProjectUsage returns the bytes and the inodes that count for a project. They include all changes
 // of this mount, and what other mounts have made durable. See
 // doc/reference/semantics.md#project-limits.
-func (v *Volume) ProjectUsage(c *Caller, id uint64) (bytes, inodes uint64, err error) {
+func (v *Volume) ProjectUsage(c *Caller, id uint64) (format.ProjectUse, error) {
 	v.tryCommits()
 	return v.ProjectUsageAsIs(c, id)
 }
 
 // ProjectUsageAsIs is [Volume.ProjectUsage] for a caller that has just had all mounts commit, as a
 // search and statfs do. Of other mounts it includes only what they have committed.
-func (v *Volume) ProjectUsageAsIs(c *Caller, id uint64) (bytes, inodes uint64, err error) {
+func (v *Volume) ProjectUsageAsIs(c *Caller, id uint64) (format.ProjectUse, error) {
 	o := v.start(c)
 	defer o.end()
 	if err := v.engine.BeginIn(&o.wait, txn.Freeing, &o.hold); err != nil && !errors.Is(err, syscall.EROFS) {
-		return 0, 0, o.lockError(err)
+		return format.ProjectUse{}, o.lockError(err)
 	}
 	defer o.hold.Done()
 	use, err := v.committedUse(id)
 	if err != nil {
-		return 0, 0, err
+		return format.ProjectUse{}, err
 	}
 	v.ledger.mu.Lock()
 	defer v.ledger.mu.Unlock()
@@ -276,5 +293,6 @@ func (v *Volume) ProjectUsageAsIs(c *Caller, id uint64) (bytes, inodes uint64, e
 			use[of] += a.open
 		}
 	}
-	return uint64(max(use[projectBytes], 0)), uint64(max(use[projectInodes], 0)), nil
+	used := func(of resource) uint64 { return uint64(max(use[of], 0)) }
+	return format.ProjectUse{Bytes: used(projectBytes), Inodes: used(projectInodes), Total: used(projectTotal)}, nil
 }

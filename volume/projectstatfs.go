@@ -19,12 +19,17 @@ func (v *Volume) StatfsOf(c *Caller, ino format.Ino) (Statfs, error) {
 	if id == 0 || err != nil {
 		return s, err
 	}
-	bytes, inodes, err := v.ProjectUsageAsIs(c, id) // for Statfs, the server has had all mounts commit
+	use, err := v.ProjectUsageAsIs(c, id) // for Statfs, the server has had all mounts commit
 	if err != nil {
 		return Statfs{}, err
 	}
-	if limits.Bytes != format.NoProjectLimit {
-		s.Blocks = limits.Bytes >> format.SmallShift
+	limit, bytes, inodes := limits.Bytes, use.Bytes, use.Inodes
+	// The limit that leaves less room is shown.
+	if limits.Total != format.NoProjectLimit && limits.Total-min(limits.Total, use.Total) < limit-min(limit, bytes) {
+		limit, bytes = limits.Total, use.Total
+	}
+	if limit != format.NoProjectLimit {
+		s.Blocks = limit >> format.SmallShift
 		s.Bfree = s.Blocks - min(s.Blocks, bytes>>format.SmallShift)
 		s.Bavail = min(s.Bavail, s.Bfree)
 	}

@@ -35,7 +35,7 @@ type quotaSet struct {
 // quotaUse is an operation that quotas limit, and the ids that it counts for.
 type quotaUse struct {
 	op   uint8
-	attr [4]uint64 // the ids of project, user and group, indexed by a rule's source
+	attr format.QuotaOwners
 }
 
 type quotaAnswer struct {
@@ -45,7 +45,8 @@ type quotaAnswer struct {
 
 func useOf(op uint8, proj uint64, uid, gid uint32) quotaUse {
 	return quotaUse{
-		op: op, attr: [4]uint64{format.QuotaProj: proj, format.QuotaUID: uint64(uid), format.QuotaGID: uint64(gid)},
+		op:   op,
+		attr: format.QuotaOwners{format.QuotaProj: proj, format.QuotaUID: uint64(uid), format.QuotaGID: uint64(gid)},
 	}
 }
 
@@ -153,7 +154,7 @@ func (o *op) mayWrite(in *format.Inode) error {
 	return o.checkQuota(set, useOf(format.QuotaOpData, in.Proj, in.UID, in.GID))
 }
 
-// checkQuota fails with EDQUOT if the rule that applies to a user says so.
+// checkQuota fails with EDQUOT if a rule that applies to a user says so.
 // See doc/reference/semantics.md#quota.
 func (o *op) checkQuota(set *quotaSet, u quotaUse) error {
 	set.mu.Lock()
@@ -178,38 +179,28 @@ func (o *op) checkQuota(set *quotaSet, u quotaUse) error {
 	return nil
 }
 
-// overQuota compares the total of the greatest rule that applies with its limit.
+// overQuota compares the total of each rule that applies with its limit.
 func (v *Volume) overQuota(rules []format.QuotaRule, u *quotaUse) (bool, error) {
-	i := slices.IndexFunc(rules, u.matches)
-	if i < 0 {
-		return false, nil
-	}
-	r := &rules[i]
-	name := r.NameVal
-	for i, source := range r.NameSource {
-		if source != format.QuotaLiteral && int(source) < len(u.attr) {
-			name[i] = u.attr[source]
+	for r, name := range format.ApplyingRules(rules, &u.attr) {
+		if r.Op != u.op {
+			continue
+		}
+		key := format.KeyTotl(name[0], name[1], name[2])
+		var total [1]txn.WeakItem
+		v.prepareWeakRead()
+		n, err := v.weak.Read(&key, &key, total[:])
+		if err != nil {
+			return false, err
+		}
+		used := total[0].Totl.Total
+		if r.RuleFlags&format.QuotaCount != 0 {
+			used = total[0].Totl.Count
+		}
+		if n > 0 && used >= r.Limit {
+			return true, nil
 		}
 	}
-	key := format.KeyTotl(name[0], name[1], name[2])
-	var total [1]txn.WeakItem
-	v.prepareWeakRead()
-	if n, err := v.weak.Read(&key, &key, total[:]); err != nil || n == 0 {
-		return false, err
-	}
-	if r.RuleFlags&format.QuotaCount != 0 {
-		return total[0].Totl.Count >= r.Limit, nil
-	}
-	return total[0].Totl.Total >= r.Limit, nil
-}
-
-func (u *quotaUse) matches(r format.QuotaRule) bool {
-	for i, f := range r.NameFlags {
-		if f&format.QuotaSelect != 0 && r.NameVal[i] != u.attr[r.NameSource[i]] {
-			return false
-		}
-	}
-	return r.Op == u.op
+	return false, nil
 }
 
 // AddQuotaRule adds a rule for all mounts, and waits for what they do under the old ones.

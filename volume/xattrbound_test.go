@@ -68,8 +68,8 @@ func testXattrBound(t *testing.T) {
 	_, _, _, err := b.v().CountProject(root, dir, 5, 0, 1)
 	ok(t, err)
 	ok(t, b.v().Rename(user, rootIno, "large", dir, "large", 0))
-	if _, inodes, err := b.v().ProjectUsage(root, 5); inodes != 2 || err != nil {
-		t.Errorf("the project has %d inodes: %v", inodes, err)
+	if use, err := b.v().ProjectUsage(root, 5); use.Inodes != 2 || err != nil {
+		t.Errorf("the project has %d inodes: %v", use.Inodes, err)
 	}
 	wantErr(t, "in a project", set(b, user, 41, 0), syscall.ENOSPC)
 	b.close()

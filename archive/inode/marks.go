@@ -57,10 +57,10 @@ const (
 
 // First parts of the names of totals. The volume keeps them right when files are deleted.
 const (
-	StateTotal  = 7700 // .STATE.0
-	OnlineTotal = 7701 // .KIND.OWNER
-	SizeTotal   = 7702 // the same
-	SourceTotal = 7704 // .HASH.0
+	StateTotal  = 7700                      // .STATE.0
+	OnlineTotal = format.ArchiveOnlineTotal // .KIND.OWNER
+	SizeTotal   = format.ArchiveSizeTotal   // the same
+	SourceTotal = 7704                      // .HASH.0
 
 	UncheckedTotal = 7705 // .0.0; see [File.LacksSums]
 )

@@ -142,19 +142,14 @@ func newAllowance(v env.Volume) (*allowance, error) {
 // charge fails with EDQUOT if the user could not create e, or not write to it. It takes a project
 // with limits from e: the rename into that project then checks its exact number of inodes.
 func (a *allowance) charge(e *container.Entry) (refund func(), _ error) {
-	owners := [4]uint64{format.QuotaProj: e.Project, format.QuotaUID: uint64(e.UID), format.QuotaGID: uint64(e.GID)}
-	isDecided := make(map[uint8]bool) // keyed by operation
+	owners := format.QuotaOwners{
+		format.QuotaProj: e.Project, format.QuotaUID: uint64(e.UID), format.QuotaGID: uint64(e.GID),
+	}
 	charged := make(map[*format.IocXattrTotal]bool)
-	for _, r := range a.rules {
-		name, applies := totalOf(&r, owners)
+	for r, name := range format.ApplyingRules(a.rules, &owners) {
 		isOfProject := name[0] == client.ProjectTotal
-		if !applies || isDecided[r.Op] && !isOfProject {
-			continue
-		}
 		if isOfProject {
 			e.Project = 0
-		} else {
-			isDecided[r.Op] = true
 		}
 		if r.Op == format.QuotaOpData && !e.HasData() || r.Op == format.QuotaOpInode && isOfProject {
 			continue
@@ -182,20 +177,6 @@ func (a *allowance) charge(e *container.Entry) (refund func(), _ error) {
 	}
 	add(1)
 	return func() { add(-1) }, nil
-}
-
-// totalOf returns the total that a rule limits for some owners.
-func totalOf(r *format.QuotaRule, owners [4]uint64) (name [3]uint64, applies bool) {
-	name = r.NameVal
-	for i, source := range r.NameSource {
-		if source != format.QuotaLiteral && int(source) < len(owners) {
-			name[i] = owners[source]
-		}
-		if r.NameFlags[i]&format.QuotaSelect != 0 && name[i] != r.NameVal[i] {
-			return name, false
-		}
-	}
-	return name, true
 }
 
 func (a *allowance) total(name [3]uint64) (*format.IocXattrTotal, error) {

@@ -12,9 +12,10 @@ The commands need root and format version 2. Upgrade all mounts first: an older 
 not count what it writes.`
 
 	SetHelp = `Make DIR a project, or change its limits. A limit that is not given stays, and none or 0
-removes one. The limit applies to the blocks on the data device, so a released file needs
-no room. The first call counts the existing files while they are in use, and gives each
-the project's number. If it is interrupted, the same command continues.`
+removes one. --limit applies to the blocks on the data device, so a released file needs no
+room. --total applies to online and offline data together, so a release gives no room back.
+The first call counts the existing files while they are in use, and gives each the
+project's number. If it is interrupted, the same command continues.`
 
 	ShowHelp = `Print the usage and the limits of the project that DIR is in.
 
@@ -30,8 +31,8 @@ the project's number. If it is interrupted, the same command continues.`
   unfinished  the files are not all counted: wait for the count, or run project recount
   no-rules    the quota rules were deleted: run project set with a limit
 
-The fields of --json are project, path, bytes, limit, inodes, inode_limit and state. A
-limit of 0 stands for none.`
+The fields of --json are project, path, bytes, limit, total_bytes, total_limit, inodes,
+inode_limit and state. A limit of 0 stands for none.`
 
 	RecountHelp = `Count all files of the project DIR again, while they are in use. That is needed after a
 mount of the original has changed the tree, and after a salvage.`

@@ -47,7 +47,7 @@ func WithVolume(path string, fn func(*Tree) error) error {
 		return fmt.Errorf("'%s': %w", m.Dir(), err)
 	}
 	t := &Tree{Volume: mount{m}, Dir: format.Ino(dir.Ino)}
-	switch _, _, err = m.ProjectUsage(0); {
+	switch _, err = m.ProjectUsage(0); {
 	case m.AttrMask()&format.IocAttrProjectID == 0:
 		err = refusal(syscall.EOPNOTSUPP,
 			"projects need format version 2: unmount the volume and run `scoutfs change-format-version -V 2`")

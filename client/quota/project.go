@@ -39,7 +39,7 @@ type Volume interface {
 	QuotaRules() ([]format.QuotaRule, error)
 	AddQuotaRule(format.QuotaRule) error
 	DelQuotaRule(format.QuotaRule) error
-	ProjectUsage(id uint64) (bytes, inodes uint64, err error)
+	ProjectUsage(id uint64) (format.ProjectUse, error)
 	CountProject(dir format.Ino, id, pos uint64) (dirs []format.Ino, next uint64, changed int, err error)
 	CountInode(ino format.Ino, id uint64) error
 	Commit() error
@@ -53,7 +53,7 @@ type Tree struct {
 }
 
 // Change has the limits that [Tree.Set] changes. The others stay.
-type Change struct{ Bytes, Inodes *uint64 }
+type Change struct{ Bytes, Inodes, Total *uint64 }
 
 // The values of [Status].State.
 const (
@@ -68,6 +68,8 @@ type Status struct {
 	Path       string `json:"path"` // the path from the root; empty if the top directory was removed
 	Bytes      uint64 `json:"bytes"`
 	Limit      uint64 `json:"limit"`
+	Total      uint64 `json:"total_bytes"` // online and offline
+	TotalLimit uint64 `json:"total_limit"`
 	Inodes     uint64 `json:"inodes"`
 	InodeLimit uint64 `json:"inode_limit"`
 	State      string `json:"state"`
@@ -213,7 +215,7 @@ func (t *Tree) update(id uint64, c Change, mustCount bool) error {
 	}
 	l, hasRules := projects[id]
 	if !hasRules {
-		l = format.ProjectLimits{Bytes: format.NoProjectLimit, Inodes: format.NoProjectLimit}
+		l = format.NoProjectLimits()
 	}
 	if c.Bytes != nil {
 		l.Bytes = cmp.Or(*c.Bytes, format.NoProjectLimit)
@@ -221,11 +223,20 @@ func (t *Tree) update(id uint64, c Change, mustCount bool) error {
 	if c.Inodes != nil {
 		l.Inodes = cmp.Or(*c.Inodes, format.NoProjectLimit)
 	}
-	_, inodes, err := t.Volume.ProjectUsage(id)
+	use, err := t.Volume.ProjectUsage(id)
 	if err != nil {
 		return err
 	}
-	l.Counting = l.Counting || mustCount || !hasRules || inodes == 0 // the count is 0 after a restore, for example
+	if c.Total != nil {
+		if *c.Total != 0 && use.Total == format.NoProjectLimit {
+			return refusal(syscall.ENOTTY,
+				"the daemon of this mount cannot count offline bytes: run `scoutfs upgrade` for all mounts")
+		}
+		// Releases up to 0.7 have not counted the offline bytes.
+		mustCount = mustCount || l.Total == format.NoProjectLimit && *c.Total != 0
+		l.Total = cmp.Or(*c.Total, format.NoProjectLimit)
+	}
+	l.Counting = l.Counting || mustCount || !hasRules || use.Inodes == 0 // the count is 0 after a restore, for example
 	if err := storeRules(t.Volume, id, l.Rules(id)); err != nil || !l.Counting {
 		return err
 	}
@@ -425,12 +436,9 @@ func list(v Volume, only uint64) (all []Status, _ error) {
 
 func statusOf(v Volume, id uint64, projects map[uint64]format.ProjectLimits) (s Status, err error) {
 	l, hasRules := projects[id]
-	s = Status{Project: id, State: Counted}
-	if l.Bytes != format.NoProjectLimit {
-		s.Limit = l.Bytes
-	}
-	if l.Inodes != format.NoProjectLimit {
-		s.InodeLimit = l.Inodes
+	s = Status{
+		Project: id, State: Counted,
+		Limit: zeroForNone(l.Bytes), TotalLimit: zeroForNone(l.Total), InodeLimit: zeroForNone(l.Inodes),
 	}
 	switch {
 	case !hasRules:
@@ -438,6 +446,7 @@ func statusOf(v Volume, id uint64, projects map[uint64]format.ProjectLimits) (s 
 	case l.Counting:
 		s.State = Unfinished
 	}
-	s.Bytes, s.Inodes, err = v.ProjectUsage(id)
+	use, err := v.ProjectUsage(id)
+	s.Bytes, s.Inodes, s.Total = use.Bytes, use.Inodes, max(zeroForNone(use.Total), use.Bytes)
 	return s, err
 }

@@ -103,10 +103,12 @@ func (n *node) QuotaRules() ([]format.QuotaRule, error) {
 	return rules, err
 }
 
-func (n *node) AddQuotaRule(r format.QuotaRule) error          { return n.v.AddQuotaRule(root, r) }
-func (n *node) DelQuotaRule(r format.QuotaRule) error          { return n.v.DeleteQuotaRule(root, r) }
-func (n *node) ProjectUsage(id uint64) (uint64, uint64, error) { return n.v.ProjectUsageAsIs(root, id) }
-func (n *node) Commit() error                                  { return n.v.Fsync(root, top) }
+func (n *node) AddQuotaRule(r format.QuotaRule) error { return n.v.AddQuotaRule(root, r) }
+func (n *node) DelQuotaRule(r format.QuotaRule) error { return n.v.DeleteQuotaRule(root, r) }
+func (n *node) ProjectUsage(id uint64) (format.ProjectUse, error) {
+	return n.v.ProjectUsageAsIs(root, id)
+}
+func (n *node) Commit() error { return n.v.Fsync(root, top) }
 
 func (n *node) CountProject(dir format.Ino, id, pos uint64) ([]format.Ino, uint64, int, error) {
 	if err := n.count(); err != nil {
@@ -179,7 +181,7 @@ func (n *node) uses(what string, dir format.Ino, bytes, inodes uint64) {
 // exact compares the usage with the extents of the tree.
 func (n *node) exact(what string, dir format.Ino) {
 	n.t.Helper()
-	var bytes, inodes uint64
+	var bytes, total, inodes uint64
 	for todo := []format.Ino{dir}; len(todo) > 0; todo = todo[1:] {
 		inodes++
 		n.ok(n.v.ReadDir(root, todo[0], format.FirstReaddirPos, func(e *volume.DirEntry) bool {
@@ -192,11 +194,15 @@ func (n *node) exact(what string, dir format.Ino) {
 			n.ok(err)
 			for _, x := range extents {
 				bytes += min(uint64(x.Blkno), 1) * x.Blocks * format.SmallSize
+				total += x.Blocks * format.SmallSize
 			}
 			return true
 		}))
 	}
 	n.uses(what, dir, bytes, inodes)
+	if s := n.status(dir); s.Total != total {
+		n.t.Errorf("%s: %+v, want %d bytes in all", what, s, total)
+	}
 }
 
 // TestLimitHolds tries each way to get blocks in a full project, and each way to give them back.
@@ -298,8 +304,8 @@ func TestBordersAndNestedProjects(t *testing.T) {
 		n.ok(err)
 		var out bytes.Buffer
 		n.ok(quota.Print(&out, list, false))
-		if want := fmt.Sprintf("PROJECT      USED  LIMIT  INODES  LIMIT  STATE    PATH\n"+
-			"%d  12K   1M     3       none   counted  a\n", 10_000_000_000+a); out.String() != want {
+		if want := fmt.Sprintf("PROJECT      ONLINE  LIMIT  TOTAL  LIMIT  INODES  LIMIT  STATE    PATH\n"+
+			"%d  12K     1M     12K    none   3       none   counted  a\n", 10_000_000_000+a); out.String() != want {
 			t.Errorf("list:\n%swant:\n%s", &out, want)
 		}
 		n.want("the root", n.tree(top).Set(quota.Change{}), syscall.EINVAL)
@@ -419,8 +425,8 @@ func TestSyncedUsageCountsElsewhere(t *testing.T) {
 		b.uses("at first", dir, 0, 5) // both mounts now have all the locks that they need
 		a.ok(a.v.Fallocate(user, ofA, 0, 0, 8*kib))
 		a.ok(a.v.Fsync(user, ofA))
-		if used, _, err := b.v.ProjectUsage(root, id); used != 8*kib || err != nil {
-			t.Errorf("the other mount sees %d bytes: %v", used, err)
+		if use, err := b.v.ProjectUsage(root, id); use.Bytes != 8*kib || err != nil {
+			t.Errorf("the other mount sees %d bytes: %v", use.Bytes, err)
 		}
 		b.want("at the limit", b.v.Fallocate(user, ofB, 0, 0, 8*kib), syscall.EDQUOT)
 		a.ok(a.v.Fallocate(user, ofA, volume.FallocPunchHole|volume.FallocKeepSize, 0, 8*kib))

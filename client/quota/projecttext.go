@@ -85,16 +85,17 @@ func Print(out io.Writer, list []Status, asJSON bool) error {
 		return nil
 	}
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "PROJECT\tUSED\tLIMIT\tINODES\tLIMIT\tSTATE\tPATH")
+	fmt.Fprintln(w, "PROJECT\tONLINE\tLIMIT\tTOTAL\tLIMIT\tINODES\tLIMIT\tSTATE\tPATH")
+	number := func(n uint64) string { return strconv.FormatUint(n, 10) }
+	limit := func(n uint64, format func(uint64) string) string {
+		if n == 0 {
+			return "none"
+		}
+		return format(n)
+	}
 	for _, s := range list {
-		limit, inodeLimit := "none", "none"
-		if s.Limit != 0 {
-			limit = withUnit(s.Limit)
-		}
-		if s.InodeLimit != 0 {
-			inodeLimit = strconv.FormatUint(s.InodeLimit, 10)
-		}
-		fmt.Fprintf(w, "%d\t%s\t%s\t%d\t%s\t%s\t%s\n", s.Project, withUnit(s.Bytes), limit, s.Inodes, inodeLimit,
+		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%d\t%s\t%s\t%s\n", s.Project, withUnit(s.Bytes), limit(s.Limit, withUnit),
+			withUnit(s.Total), limit(s.TotalLimit, withUnit), s.Inodes, limit(s.InodeLimit, number),
 			s.State, cmp.Or(text.SafeLine(s.Path), "(removed)"))
 	}
 	return w.Flush()

@@ -17,6 +17,7 @@ type Saved struct {
 	Project uint64 `json:"project"`
 	Bytes   uint64 `json:"bytes,omitempty"`
 	Inodes  uint64 `json:"inodes,omitempty"`
+	Total   uint64 `json:"total,omitempty"`
 }
 
 // Save returns the limits of all projects, in the order of their numbers.
@@ -27,7 +28,7 @@ func Save(v Volume) (list []Saved, _ error) {
 	}
 	for _, id := range slices.Sorted(maps.Keys(projects)) {
 		l := projects[id]
-		list = append(list, Saved{id, zeroForNone(l.Bytes), zeroForNone(l.Inodes)})
+		list = append(list, Saved{id, zeroForNone(l.Bytes), zeroForNone(l.Inodes), zeroForNone(l.Total)})
 	}
 	return list, err
 }
@@ -55,7 +56,7 @@ func Restore(ctx context.Context, v Volume, list []Saved, failed func(project ui
 				return ctx.Err()
 			}
 			t := Tree{Volume: v, Dir: dir}
-			if err := t.update(s.Project, Change{&s.Bytes, &s.Inodes}, true); err != nil {
+			if err := t.update(s.Project, Change{&s.Bytes, &s.Inodes, &s.Total}, true); err != nil {
 				failed(s.Project, err)
 			}
 		}

@@ -13,15 +13,12 @@ import (
 	"scoutfs/format"
 )
 
-// The first parts of the totals that the agents of the archive keep. See
-// doc/guide/archive.md#limit-online-and-total-bytes.
-const archiveOnline, archiveSize = 7701, 7702
-
 // WarnUnkept prints a warning for each rule that can refuse nothing, because the volume has none of
 // the totals that it names. A total of any user shows that a program keeps those of all users.
 func WarnUnkept(w io.Writer, rules []format.QuotaRule, totals iter.Seq2[format.IocXattrTotal, error]) {
 	rules = slices.DeleteFunc(slices.Clone(rules), func(r format.QuotaRule) bool {
-		return format.ProjectOf(&r) != 0 && r.Limit == format.NoProjectLimit
+		id := format.ProjectOf(&r) // a project without offline data lacks that total
+		return id != 0 && (r.Limit == format.NoProjectLimit || r.NameVal == format.ProjectOfflineTotal(id))
 	})
 	for t, err := range totals {
 		if err != nil {
@@ -37,7 +34,7 @@ func WarnUnkept(w io.Writer, rules []format.QuotaRule, totals iter.Seq2[format.I
 		r := &rules[i]
 		advice := "set scoutfs.totl xattrs on files, or limit a directory with `scoutfs project set`"
 		switch r.NameVal[0] {
-		case archiveOnline, archiveSize:
+		case format.ArchiveOnlineTotal, format.ArchiveSizeTotal:
 			advice = "set `by` in the section [quota] of the archive's policy, and run an agent"
 		case format.ProjectTotal:
 			advice = "run `scoutfs project set` or `scoutfs project recount` for the directory"

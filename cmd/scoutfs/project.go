@@ -38,12 +38,16 @@ func newProjectCommand() *cobra.Command {
 		c.AddCommand(sub)
 		return sub
 	}
-	bytes, inodes, id := quota.Limit{Least: quota.LeastBytes}, quota.Limit{}, uint64(0)
+	bytes, total := quota.Limit{Least: quota.LeastBytes}, quota.Limit{Least: quota.LeastBytes}
+	inodes, id := quota.Limit{}, uint64(0)
 	status := (*quota.Tree).Status
-	set := add("set DIR [--limit SIZE] [--inodes N]", "make a directory a project, or change its limits",
-		quota.SetHelp, "/physics --limit 20T --inodes 5000000",
-		func(t *quota.Tree) error { return t.Set(quota.Change{Bytes: bytes.Value, Inodes: inodes.Value}) }, status)
+	set := add("set DIR [--limit SIZE] [--total SIZE] [--inodes N]", "make a directory a project, or change its limits",
+		quota.SetHelp, "/physics --limit 20T --total 500T --inodes 5000000",
+		func(t *quota.Tree) error {
+			return t.Set(quota.Change{Bytes: bytes.Value, Inodes: inodes.Value, Total: total.Value})
+		}, status)
 	set.Flags().Var(&bytes, "limit", "allow `SIZE` bytes of online data, such as 500G, or none")
+	set.Flags().Var(&total, "total", "allow `SIZE` bytes of online and offline data together, or none")
 	set.Flags().Var(&inodes, "inodes", "allow `N` files, directories and links, or none")
 	add("show DIR", "print the usage and the limits of a project", quota.ShowHelp, "/physics", nil, status)
 	all := add("list [DIR]", "print all projects of a volume", quota.ListHelp, "", nil,

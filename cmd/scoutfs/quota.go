@@ -33,10 +33,13 @@ const ruleHelp = `A rule compares a total of the volume (see read-xattr-totals) 
 
 Applications maintain the totals by setting scoutfs.totl attributes on files. A change of
 these attributes takes effect after 20 seconds at the latest. The rules also apply to
-root. quota-add and quota-restore warn of a rule whose totals no file has so far.`
+root. The rules for each of the archive's totals (7701 and 7702, for projects, users or
+groups) compete only with each other, so these limits all hold. quota-add and quota-restore
+warn of a rule that hides another one, and of a rule whose totals no file has so far.`
 
 func newQuotaAddCommand() *cobra.Command {
-	return changeQuotaCommand("quota-add", "add a quota rule", (*target).addRule, `Add a quota rule.
+	return changeQuotaCommand("quota-add", "add a quota rule", (*target).ensureRule,
+		`Add a quota rule. If the volume has it already, the command succeeds and changes nothing.
 
 `+ruleHelp, `  # A user cannot create files while total 7.UID.0 is a million or more:
   scoutfs quota-add -p /mnt/archive -r '1 7,L,- 0,U,- 0,L,- I 1000000 -'
@@ -63,7 +66,7 @@ func changeQuotaCommand(name, short string, change ruleChange, long, example str
 			return err
 		}
 		if err = change(t, r); err == nil && name == "quota-add" {
-			t.warnUnkept(c, r)
+			t.warnOfRules(c, r)
 		}
 		return err
 	})
@@ -143,12 +146,15 @@ func restoreRules(c *cobra.Command, t *target, out *bufio.Writer) error {
 	}
 	quota.SortRules(rules)
 	if err = t.changeRules((*target).addRule, "add", rules, out); err == nil {
-		t.warnUnkept(c, rules...)
+		t.warnOfRules(c, rules...)
 	}
 	return err
 }
 
-func (t *target) warnUnkept(c *cobra.Command, rules ...format.QuotaRule) {
+func (t *target) warnOfRules(c *cobra.Command, rules ...format.QuotaRule) {
+	if all, err := t.rules(); err == nil {
+		quota.WarnHidden(c.ErrOrStderr(), rules, all)
+	}
 	_ = syscall.Fsync(t.Fd) // totals show only what is committed; a failure costs a wrong warning
 	quota.WarnUnkept(c.ErrOrStderr(), rules, t.XattrTotals())
 }
@@ -179,6 +185,14 @@ func (t *target) rules() ([]format.QuotaRule, error) {
 
 func (t *target) addRule(r format.QuotaRule) error {
 	return t.quotaFailed("add_quota_rule", t.AddQuotaRule(r))
+}
+
+// ensureRule is addRule that a script can repeat.
+func (t *target) ensureRule(r format.QuotaRule) error {
+	if err := t.addRule(r); !errors.Is(err, syscall.EEXIST) {
+		return err
+	}
+	return nil
 }
 
 func (t *target) deleteRule(r format.QuotaRule) error {

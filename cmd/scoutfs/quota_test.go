@@ -5,6 +5,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"syscall"
 	"testing"
@@ -80,8 +81,11 @@ func TestQuotaAddWarns(t *testing.T) {
 	var rules []format.QuotaRule
 	dir := fakeRules(t, &rules)
 	scoutfs("quota-add", "-p", dir, "-r", "1 7,L,- 1001,U,S 0,L,- D 1 -").check(t, 0, "", "")
+	scoutfs("quota-add", "-p", dir, "-r", "1 7,L,- 1001,U,S 0,L,- D 1 -").check(t, 0, "", "") // scripts repeat it
 	scoutfs("quota-add", "-p", dir, "-r", "1 7,L,- 0,U,- 1,L,- D 1 -").check(t, 0, "",
-		"warning: nothing keeps the total 7.UID.1 so far, so the rule '1 7,L,- 0,U,- 1,L,- D 1 -' has no effect: "+
+		"warning: the rule '1 7,L,- 1001,U,S 0,L,- D 1 -' hides the rule '1 7,L,- 0,U,- 1,L,- D 1 -', since only one "+
+			"applies where both match: delete one with `scoutfs quota-del`\n"+
+			"warning: nothing keeps the total 7.UID.1 so far, so the rule '1 7,L,- 0,U,- 1,L,- D 1 -' has no effect: "+
 			"set scoutfs.totl xattrs on files, or limit a directory with `scoutfs project set`\n")
 	stdin(t, "1 7701,L,- 2,L,- 0,U,- D 1 -\n")
 	scoutfs("quota-restore", "-p", dir).check(t, 0, "",
@@ -92,6 +96,12 @@ func TestQuotaAddWarns(t *testing.T) {
 	}
 }
 
+// withoutHidden drops the warnings of rules that hide each other.
+func withoutHidden(r result) result {
+	r.errOut = regexp.MustCompile(`warning: the rule .* hides .*\n`).ReplaceAllString(r.errOut, "")
+	return r
+}
+
 // TestQuotaCommands adds rules, lists, saves, wipes and restores them.
 func TestQuotaCommands(t *testing.T) {
 	var rules []format.QuotaRule
@@ -100,7 +110,7 @@ func TestQuotaCommands(t *testing.T) {
 		"7 13,L,- 15,L,- 0,P,S I 33 -", " 1  0x7,L,-  0,U,-  0,L,-  D 1000000 C", "200 0,L,- 0,L,- 0,L,- I 0 -",
 		"7 13,L,- 15,L,- 1,P,S I 33 -",
 	} {
-		scoutfs("quota-add", "-p", dir, "-r", r).check(t, 0, "", "")
+		withoutHidden(scoutfs("quota-add", "-p", dir, "-r", r)).check(t, 0, "", "")
 	}
 	const sorted = "200 0,L,- 0,L,- 0,L,- I 0 -\n  7 13,L,- 15,L,- 1,P,S I 33 -\n  7 13,L,- 15,L,- 0,P,S I 33 -\n" +
 		"  1 7,L,- 0,U,- 0,L,- D 1000000 C\n"
@@ -124,7 +134,7 @@ func TestQuotaCommands(t *testing.T) {
 		t.Errorf("left: %+v", rules)
 	}
 	stdin(t, sorted+"\n")
-	scoutfs("quota-restore", "-p", dir).check(t, 0, "", "")
+	withoutHidden(scoutfs("quota-restore", "-p", dir)).check(t, 0, "", "")
 	scoutfs("quota-list", "-p", dir).check(t, 0, sorted, "")
 	stdin(t, "  1 7,L,- 0,U,- 0,L,- D 1000000 C")
 	scoutfs("quota-restore", "-p", dir).check(t, 1, "add rule:   1 7,L,- 0,U,- 0,L,- D 1000000 C\n",

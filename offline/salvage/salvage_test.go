@@ -427,7 +427,9 @@ func TestFullDevice(t *testing.T) {
 // TestProjectsNeedCount: a salvage keeps the limits of projects, and marks their counts as
 // unfinished. That also holds for rules that it takes from the damaged leaf.
 func TestProjectsNeedCount(t *testing.T) {
-	want := map[uint64]format.ProjectLimits{5: {Bytes: 1 << 20, Inodes: 9}, 6: {Bytes: 1 << 30, Counting: true}}
+	want := map[uint64]format.ProjectLimits{
+		5: {Bytes: 1 << 20, Inodes: 9, Total: 1 << 40}, 6: {Bytes: 1 << 30, Total: format.NoProjectLimit, Counting: true},
+	}
 	intact, leaf := small(t, testvolume.Options{}, func(v *volume.Volume, dir format.Ino) {
 		for id, limits := range want {
 			for _, rule := range limits.Rules(id) {
@@ -449,8 +451,8 @@ func TestProjectsNeedCount(t *testing.T) {
 			}))
 		})
 	}
-	expect("without damage", intact, 5)
-	want[5] = format.ProjectLimits{Bytes: 1 << 20, Inodes: 9, Counting: true}
+	expect("without damage", intact, 6)
+	want[5] = format.ProjectLimits{Bytes: 1 << 20, Inodes: 9, Total: 1 << 40, Counting: true}
 	sup, err := block.ReadSuper(intact.meta)
 	must(t, err)
 	for what, off := range map[string]int64{"leaf": leaf, "srch": int64(sup.SrchRoot.Ref.Blkno) << format.LargeShift} {
@@ -459,6 +461,6 @@ func TestProjectsNeedCount(t *testing.T) {
 		if r := salvaged(t, d, salvage.Options{}.WithoutFreed()); !strings.Contains(fmt.Sprint(r.Notes), "recount") {
 			t.Errorf("%s: the notes are %q", what, r.Notes)
 		}
-		expect(what, d, 6)
+		expect(what, d, 7)
 	}
 }

@@ -22,12 +22,12 @@ func (v mount) DelQuotaRule(rule format.QuotaRule) error {
 	return v.call("DelQuotaRule", 0, "", func(r *request) error { return r.DeleteQuotaRule(r.c, rule) })
 }
 
-func (v mount) ProjectUsage(id uint64) (bytes, inodes uint64, err error) {
+func (v mount) ProjectUsage(id uint64) (use format.ProjectUse, err error) {
 	err = v.call("ProjectUsage", 0, "", func(r *request) (err error) {
-		bytes, inodes, err = r.ProjectUsage(r.c, id)
+		use, err = r.ProjectUsage(r.c, id)
 		return err
 	})
-	return bytes, inodes, err
+	return use, err
 }
 
 func (v mount) CountProject(dir format.Ino, id, pos uint64) (dirs []format.Ino, next uint64, changed int, err error) {
