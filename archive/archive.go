@@ -219,7 +219,7 @@ func (a *Archive) As(ctx context.Context, role string, fn func(*Parts) error) er
 			Restorer: restore.New(a.Env, a.Dir, w, a.Destinations, a.Inodes),
 		}
 		var err error
-		if role == state.UserRole { // the agent in this process reports for it
+		if role == state.UserRole || role == state.UserCopyRole { // the agent in this process reports for it
 			err = fn(own)
 		} else {
 			wg.Go(func() { a.Env.Repeat(ctx, "showing the transfers", reportInterval, w.ShowTransfers) })

@@ -31,6 +31,8 @@ type FileStatus struct {
 
 	// IsUnchecked says that the file has a copy and online data, but no read checksums.
 	IsUnchecked bool `json:"reads_unchecked,omitempty"`
+	// SHA256 is set only in the agent's replies for the manifest of a user.
+	SHA256 string `json:"sha256,omitempty"`
 }
 
 // UsePolicy lets List explain another policy file, or the volume's if path is "". It fails if that

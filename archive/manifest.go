@@ -10,6 +10,8 @@ import (
 	"unicode/utf8"
 
 	"scoutfs/archive/inode"
+	"scoutfs/archive/users"
+	"scoutfs/client"
 )
 
 // ManifestEntry is a name of a regular file, with the digest of its present contents.
@@ -33,6 +35,8 @@ func (e ManifestEntry) String() string {
 	return mark + e.SHA256 + "  " + name
 }
 
+const notInManifest = "a file is not in the manifest"
+
 var (
 	errNoFixity  = errors.New(`its rule does not have fixity = "sha256"`)
 	errNoDigest  = errors.New("its present contents have no digest yet")
@@ -52,17 +56,14 @@ func (a *Archive) Manifest(ctx context.Context, paths []string, fn func(Manifest
 		}
 		walked := filepath.Join(a.Env.Volume.Dir(), rel)
 		err = a.Inodes.WalkNames(ctx, top, &r, func(path string, f *inode.File) error {
-			e := ManifestEntry{Path: pathBelow(top, strings.TrimPrefix(path, walked))}
-			if !utf8.ValidString(e.Path) {
-				e.RawPath = []byte(e.Path)
-			}
-			var why error
-			if e.SHA256, why = digestOf(f); why != nil {
-				a.Env.Fail(&r, "a file is not in the manifest", e.Path, why)
+			path = pathBelow(top, strings.TrimPrefix(path, walked))
+			digest, why := digestOf(f)
+			if why != nil {
+				a.Env.Fail(&r, notInManifest, path, why)
 				return nil
 			}
 			a.Env.Count(&r, f.Size)
-			return fn(e)
+			return fn(newManifestEntry(path, digest, f.Size))
 		})
 		if err != nil {
 			return r, err
@@ -70,6 +71,49 @@ func (a *Archive) Manifest(ctx context.Context, paths []string, fn func(Manifest
 	}
 	r.Time = a.Env.Now()
 	return r, nil
+}
+
+// Manifest is [Archive.Manifest] for the files that the user may read. Others count as failed.
+func (u *User) Manifest(ctx context.Context, paths []string, fn func(ManifestEntry) error) (r Report, _ error) {
+	for _, top := range paths {
+		walked, _ := client.Resolve(top) // the walk reports a failure
+		err := u.walk(ctx, opManifest, []string{top}, &r, func(f users.File, s *FileStatus) error {
+			u.env.Count(&r, s.Size)
+			return fn(newManifestEntry(pathBelow(top, strings.TrimPrefix(f.Path, walked)), s.SHA256, s.Size))
+		})
+		if err != nil {
+			return r, err
+		}
+	}
+	r.Time = u.env.Now()
+	return r, nil
+}
+
+// digests answers a message of [User.Manifest].
+func (u *userSession) digests(q *userRequest, r *userReply) error {
+	if err := u.flushOnce(); err != nil {
+		return err
+	}
+	u.eachReadable(q, inode.Brief, r, func(f *inode.File) {
+		if digest, why := digestOf(f); why != nil {
+			r.Failures[f.Ino] = why.Error()
+		} else {
+			r.Files[f.Ino] = &FileStatus{Size: f.Size, SHA256: digest}
+		}
+	})
+	return nil
+}
+
+// newManifestEntry takes a result of [digestOf].
+func newManifestEntry(path, digest string, size int64) ManifestEntry {
+	e := ManifestEntry{Path: path, SHA256: digest}
+	if digest == "" {
+		e.SHA256 = inode.NewDigester(size).Finish()
+	}
+	if !utf8.ValidString(path) {
+		e.RawPath = []byte(path)
+	}
+	return e
 }
 
 // pathBelow does not clean top: ".." after a symbolic link would lead elsewhere.
@@ -84,14 +128,16 @@ func pathBelow(top, rest string) string {
 	return strings.TrimSuffix(top, "/") + "/" + rest
 }
 
+// digestOf returns "" for a file that is empty or has only holes. The command hashes these zeros
+// itself, so that a user cannot keep an agent busy with them.
 func digestOf(f *inode.File) (string, error) {
 	switch digest := f.Digest(); {
 	case digest != "":
 		return digest, nil
 	case f.Size-f.Online-f.Offline > inode.MaxDigestHoles:
 		return "", errManyHoles
-	case !f.HasData(): // it is empty, or only zeros
-		return inode.NewDigester(f.Size).Finish(), nil
+	case !f.HasData():
+		return "", nil
 	case f.Rule == nil || f.Rule.Fixity == "":
 		return "", errNoFixity
 	}

@@ -100,11 +100,8 @@ func (u *User) call(ctx context.Context, q *userRequest) (r userReply, err error
 // the failures and the counts of the reply to a report.
 func (u *User) send(ctx context.Context, op string, files []users.File, report *Report,
 	fn func(users.File, *FileStatus) error) error {
-	q, failure := &userRequest{Op: op}, "cannot release a file"
-	needsProofs := op != opRelease && op != opPreview
-	if needsProofs {
-		failure = "cannot read a file"
-	}
+	q, failure := &userRequest{Op: op}, failureOf(op)
+	needsProofs := op != opRelease && op != opPreview && op != opAddCopies // these are only for owners
 	var sent []users.File
 	for _, f := range files {
 		var proof string
@@ -139,6 +136,19 @@ func (u *User) send(ctx context.Context, op string, files []users.File, report *
 	return nil
 }
 
+// failureOf returns the message for a file on which an operation fails.
+func failureOf(op string) string {
+	switch op {
+	case opRelease, opPreview:
+		return "cannot release a file"
+	case opAddCopies:
+		return "cannot copy a file"
+	case opManifest:
+		return notInManifest
+	}
+	return "cannot read a file"
+}
+
 // walk is send for the files at and below the paths.
 func (u *User) walk(ctx context.Context, op string, paths []string, r *Report,
 	fn func(users.File, *FileStatus) error) error {
@@ -148,7 +158,7 @@ func (u *User) walk(ctx context.Context, op string, paths []string, r *Report,
 	var batch []users.File
 	failed := func(path string, err error) { u.env.Fail(r, "cannot read a file", path, err) }
 	err := u.host.Walk(ctx, paths, failed, func(f users.File) (err error) {
-		if counted[f.Ino] {
+		if counted[f.Ino] || f.IsRepeated && op != opManifest {
 			return nil
 		}
 		if mayRepeat {

@@ -26,12 +26,8 @@ type userFound = users.Found[*Version, Report]
 // serveSearch does `versions` or `undelete` for a user. These can take long, so they have slots of
 // their own.
 func (s *userServer) serveSearch(ctx context.Context, c *users.Conn, q *userRequest) {
-	ctx, stop := context.WithCancel(ctx)
+	ctx, stop := untilClosed(ctx, c)
 	defer stop()
-	go func() {
-		_ = c.Receive(new(userRequest)) // until either side closes the connection
-		stop()
-	}()
 	release := s.searches[q.Op].Acquire(c.UID)
 	var found userFound
 	groups, err := c.Groups()
@@ -47,6 +43,16 @@ func (s *userServer) serveSearch(ctx context.Context, c *users.Conn, q *userRequ
 		found.Error = err.Error()
 	}
 	_ = c.Send(&found)
+}
+
+// untilClosed returns a context for the last request of a connection.
+func untilClosed(ctx context.Context, c *users.Conn) (context.Context, context.CancelFunc) {
+	ctx, stop := context.WithCancel(ctx)
+	go func() {
+		_ = c.Receive(new(userRequest)) // until either side closes the connection
+		stop()
+	}()
+	return ctx, stop
 }
 
 // SearchAs does a search with the rights of a user.

@@ -46,6 +46,10 @@ const (
 	opRelease = "release"
 	// A dry run is an operation of its own, so that no agent can take it for a release.
 	opPreview = "preview-release"
+
+	opManifest  = "manifest"
+	opAddCopies = "add-copies" // adds files to those that opCopy copies
+	opCopy      = "copy"       // is the last operation of its connection
 )
 
 var errAgentLost = errors.New("the archive agent cannot use its state directory: tell the administrator")
@@ -87,6 +91,7 @@ type userServer struct {
 	planned              syncs.FairPool              // files of the plans of all connections
 	submitting           sync.Map                    // an env.Lock for each user
 	searches             map[string]*syncs.FairSlots // keyed by operation
+	copySlots            *syncs.FairSlots
 
 	positionsLock env.Lock // guards the rest
 	positions     map[format.Ino]int
@@ -101,6 +106,7 @@ func (g *agent) newUserServer() *userServer {
 		searches: map[string]*syncs.FairSlots{
 			users.OpVersions: syncs.NewFairSlots(1, 0), users.OpUndelete: syncs.NewFairSlots(1, 0),
 		},
+		copySlots: syncs.NewFairSlots(1, spareCopySlots),
 	}
 }
 
@@ -127,6 +133,7 @@ func (s *userServer) serve(ctx context.Context, l users.Listener) error {
 			"try again later, or give one command many paths", users.MaxOfUser)}
 	return users.Serve(ctx, l, busy, func(ctx context.Context, c *users.Conn) {
 		u := &userSession{userServer: s, uid: c.UID, challenge: rand.Text()[:client.ChallengeLen]}
+		u.copies = make(map[format.Ino]bool)
 		defer u.dropPlan()
 		for err := c.Send(u.answer(ctx, nil)); err == nil && u.hasProofs; {
 			var q userRequest
@@ -135,6 +142,10 @@ func (s *userServer) serve(ctx context.Context, l users.Listener) error {
 			}
 			if q.Search != nil && s.searches[q.Op] != nil {
 				s.serveSearch(ctx, c, &q)
+				return
+			}
+			if q.Op == opCopy {
+				u.serveCopy(ctx, c)
 				return
 			}
 			err = c.Send(u.answer(ctx, &q))
@@ -148,9 +159,11 @@ type userSession struct {
 	uid       uint32
 	challenge string
 	hasProofs bool // the mount computes them
+	isFlushed bool // see [userSession.flushOnce]
 
-	plan  Plan
-	taken int // the files charged to userServer.planned; fewer than the plan has if that is too large
+	copies map[format.Ino]bool // the files for opCopy
+	plan   Plan
+	taken  int // the files charged to userServer.planned; fewer than the plan has if that is too large
 }
 
 // answer does the work of one message, or greets if q is nil. It never waits for the command.
@@ -186,6 +199,10 @@ func (u *userSession) do(ctx context.Context, q *userRequest, r *userReply) (err
 		return u.list(q, r)
 	case opAdd:
 		u.add(q, r)
+	case opManifest:
+		return u.digests(q, r)
+	case opAddCopies:
+		return u.addCopies(q, r)
 	case opPlan:
 		err = u.estimate(ctx, &u.plan)
 		r.Plan = u.plan
@@ -289,6 +306,7 @@ func (u *userSession) add(q *userRequest, r *userReply) {
 func (u *userSession) dropPlan() {
 	u.planned.Give(u.uid, u.taken)
 	u.plan, u.taken = Plan{}, 0
+	clear(u.copies)
 }
 
 // submit queues the plan of the connection. The same message again queues nothing.

@@ -56,6 +56,11 @@ func (c *Copier) Backup(ctx context.Context, anyAge bool, r *env.Report) error {
 	if err != nil {
 		return err
 	}
+	return c.backUpJobs(ctx, jobs, b, r)
+}
+
+// backUpJobs dispatches jobs of this worker, and makes their copies in all destinations at once.
+func (c *Copier) backUpJobs(ctx context.Context, jobs []*state.Job, b *backup, r *env.Report) error {
 	byDestination, err := c.dispatchAll(ctx, jobs, b, r)
 	if err != nil {
 		return err
@@ -65,7 +70,8 @@ func (c *Copier) Backup(ctx context.Context, anyAge bool, r *env.Report) error {
 	names := c.dir.Policy().Names()
 	errs := make([]error, len(names))
 	for i, to := range names {
-		wg.Go(func() { errs[i] = c.backUpTo(ctx, to, byDestination[to], anyAge, r) })
+		work := func(ctx context.Context) error { return c.backUpTo(ctx, to, byDestination[to], b.anyAge, r) }
+		wg.Go(func() { errs[i] = c.dir.UnlessPaused(ctx, []string{to}, work) }) // the jobs then return to the queue
 	}
 	wg.Wait()
 	if err := cmp.Or(errs...); err != nil {
@@ -76,9 +82,6 @@ func (c *Copier) Backup(ctx context.Context, anyAge bool, r *env.Report) error {
 
 // backUpTo does the jobs of one destination, which this worker has.
 func (c *Copier) backUpTo(ctx context.Context, to string, jobs []*state.Job, anyAge bool, report *env.Report) error {
-	if c.dir.IsPaused(to) { // the jobs return to the queue
-		return nil
-	}
 	if err := c.AdoptOrphans(ctx, to); err != nil {
 		return err
 	}

@@ -25,6 +25,8 @@ const (
 	AgentRole = "agent"
 	// UserRole is the role of an undelete that an agent does for an ordinary user.
 	UserRole = "user undelete"
+	// UserCopyRole is the role of the copies that an agent makes at once for an ordinary user.
+	UserCopyRole = "user copy"
 
 	// level says what this program can do. Release 0.7 has 5, and earlier ones have less.
 	level = 5

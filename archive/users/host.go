@@ -20,15 +20,16 @@ import (
 
 // File is a regular file as a command has found it.
 type File struct {
-	Path string
-	Ino  format.Ino
+	Path       string
+	Ino        format.Ino
+	IsRepeated bool // the walk has found another name of the inode before
 }
 
 // Host is a mount with the rights of the user of a command.
 type Host interface {
 	Dial() (net.Conn, error)
-	// Walk calls fn for the regular files at and below the paths, once for each inode. It tells
-	// failed what it cannot read, and goes on.
+	// Walk calls fn for each name of the regular files at and below the paths. It tells failed
+	// what it cannot read, and goes on.
 	Walk(ctx context.Context, paths []string, failed func(path string, err error), fn func(File) error) error
 	// Prove returns the value of [client.ProofXattr].
 	Prove(f File, challenge string) (string, error)
@@ -130,13 +131,14 @@ func (w *walker) visit(ctx context.Context, path string, st *unix.Stat_t) error 
 	switch kind := st.Mode & unix.S_IFMT; {
 	case ctx.Err() != nil:
 		return ctx.Err()
-	case st.Dev != w.dev || w.linked[st.Ino]:
+	case st.Dev != w.dev:
 		return nil
 	case kind == unix.S_IFREG:
+		f := File{path, format.Ino(st.Ino), w.linked[st.Ino]}
 		if st.Nlink > 1 {
 			w.linked[st.Ino] = true
 		}
-		return w.fn(File{path, format.Ino(st.Ino)})
+		return w.fn(f)
 	case kind != unix.S_IFDIR:
 		return nil
 	}

@@ -34,7 +34,8 @@ func newArchiveCommand() *cobra.Command {
 		Long: `Keep copies of the volume's files in other directories or in S3 buckets, release their
 data when the volume fills, recall it when applications read it, and rebuild a lost volume
 from the copies. While an agent runs, all users can use ls, top, stage, cancel, release,
-versions and undelete. Any user who can read a destination can use mount. The others need root.
+run --now, manifest, versions and undelete. Any user who can read a destination can use mount.
+The others need root.
 
 MOUNT is a mount point. For a path below it, cancel and repack fail, and the other commands
 that work only on the whole volume print a warning.
@@ -191,6 +192,7 @@ type fileCommands interface {
 	Cancel(string) (archive.Report, error)
 	Top(context.Context) (*archive.Activity, error)
 	Release(context.Context, []string) (archive.Report, error)
+	Manifest(context.Context, []string, func(archive.ManifestEntry) error) (archive.Report, error)
 }
 
 // onFiles is onArchive for a function that needs only [fileCommands].
@@ -198,6 +200,11 @@ func onFiles(fn func(*archiveCall) error) func(*cobra.Command, []string) error {
 	if os.Geteuid() == 0 {
 		return onArchive(fn)
 	}
+	return asUser(func(a *archiveCall, _ *archive.User) error { return fn(a) })
+}
+
+// asUser is archiveRun with a connection to the agent of the mount that has the first argument.
+func asUser(fn func(*archiveCall, *archive.User) error) func(*cobra.Command, []string) error {
 	return archiveRun(func(a *archiveCall) error {
 		if err := a.completeArgs(); err != nil {
 			return err
@@ -208,7 +215,7 @@ func onFiles(fn func(*archiveCall) error) func(*cobra.Command, []string) error {
 		}
 		defer u.Close()
 		a.files = u
-		return fn(a)
+		return fn(a, u)
 	})
 }
 
@@ -327,32 +334,45 @@ func newArchiveRun() *cobra.Command {
 		Long: `Start an agent, which does what the policy says until it receives SIGINT or SIGTERM.
 Agents on several mounts share the work. If an agent dies, the other agents take over its
 work. An agent recalls files only for the applications of its own mount, so each mount
-needs one. The unit scoutfs-archive@.service runs this command.`,
+needs one. The unit scoutfs-archive@.service runs this command.
+
+Users other than root can give --now and a file or a tree in place of MOUNT. The agent of the
+mount then copies the files there that the user owns, and the command waits for the copies.`,
 		Example: "  scoutfs archive run --now /mnt/archive",
 		Args:    cobra.ExactArgs(1),
 	}
 	once := c.Flags().Bool("once", false, "do the work that is due, then exit")
 	now := c.Flags().Bool("now", false, "like --once, but ignore the minimum ages of the policy")
 	c.Flags().Bool("wait", false, "if the volume has no archive yet, wait until it has one")
-	c.RunE = onWholeVolume(func(a *archiveCall) error {
+	const copied = "copied FILES, BYTES, into OBJECTS"
+	forUser := asUser(func(a *archiveCall, u *archive.User) error { return a.report(copied)(u.CopyNow(a.ctx, a.args)) })
+	forRoot := onWholeVolume(func(a *archiveCall) error {
 		debug.SetGCPercent(50) // the files of a whole object are in memory
 		if *once || *now {
-			return a.reportCopies("copied FILES, BYTES, into OBJECTS")(a.RunOnce(a.ctx, *now))
+			return a.reportCopies(copied)(a.RunOnce(a.ctx, *now))
 		}
 		return a.Run(a.ctx)
 	})
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if *now && os.Geteuid() != 0 {
+			return forUser(c, args)
+		}
+		return forRoot(c, args)
+	}
 	return c
 }
 
 func newArchiveStage() *cobra.Command {
 	c := &cobra.Command{
-		Use:     "stage [--dry-run] [--no-wait] PATH...",
+		Use:     "stage [--dry-run] [--no-wait] {PATH... | --files-from FILE}",
 		Short:   "recall files and trees",
 		Aliases: []string{"recall"},
 		Long: `Recall the offline files at and below each PATH. The command prints what the recall needs,
 queues a request, and waits for it. Each object is read only once, and files for which
 applications wait come first. The request stays in the queue if this command is
-interrupted or an agent restarts. Use 'scoutfs archive cancel' to remove it.`,
+interrupted or an agent restarts. Use 'scoutfs archive cancel' to remove it.
+
+A symbolic link is followed only if it is a PATH. A tree that has only links is a failure.`,
 		Example: "  scoutfs archive stage -n /mnt/archive/projects/2019",
 		Args:    cobra.MinimumNArgs(1),
 	}
@@ -360,6 +380,9 @@ interrupted or an agent restarts. Use 'scoutfs archive cancel' to remove it.`,
 	noWait := c.Flags().Bool("no-wait", false, "queue the request for the agents, and exit")
 	c.RunE = onFiles(func(a *archiveCall) error {
 		p, err := a.files.PlanStage(a.ctx, a.args)
+		if err == nil {
+			a.checkLinks(p)
+		}
 		if err == nil && !*dryRun && p.Files > 0 {
 			err = a.files.Submit(a.ctx, p)
 		}
@@ -373,7 +396,7 @@ interrupted or an agent restarts. Use 'scoutfs archive cancel' to remove it.`,
 		a.request = p.Request
 		return a.report("staged FILES, BYTES")(a.files.Await(a.ctx, p, func(int64) {}))
 	})
-	return c
+	return withFilesFrom(c)
 }
 
 func describePlan(p *archive.Plan) string {
@@ -406,7 +429,8 @@ func newArchiveCancel() *cobra.Command {
 
 func newArchiveRelease() *cobra.Command {
 	c := &cobra.Command{
-		Use: "release [--dry-run] PATH...", Short: "free the space of files and trees now", Args: cobra.MinimumNArgs(1),
+		Use:   "release [--dry-run] {PATH... | --files-from FILE}",
+		Short: "free the space of files and trees now", Args: cobra.MinimumNArgs(1),
 		Example: "  scoutfs archive release /mnt/archive/projects/2019",
 		Long: `Take the data of the files at and below each PATH offline. A file is released only if all
 the copies that it requires are verified and still exist, even if its online data is damaged.
@@ -420,7 +444,7 @@ cannot tell that a file is a running program or has a lease.`,
 			return a.report("released FILES, BYTES")(a.files.Release(a.ctx, a.args))
 		}),
 	}
-	return withDryRun(c, "would release FILES, BYTES", (*archiveCall).previewRelease)
+	return withFilesFrom(withDryRun(c, "would release FILES, BYTES", (*archiveCall).previewRelease))
 }
 
 func newArchiveVerify() *cobra.Command {

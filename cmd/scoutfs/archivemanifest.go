@@ -17,12 +17,12 @@ func newArchiveManifest() *cobra.Command {
 are those that agents have recorded for rules with fixity = "sha256", so no data is read.
 
 Files without a digest of their present contents are named on standard error, and the
-command then exits with 1.`,
-		RunE: onArchive(func(a *archiveCall) error {
+command then exits with 1. Users other than root get the files that they may read.`,
+		RunE: onFiles(func(a *archiveCall) error {
 			if out := a.c.OutOrStdout(); !wantsJSON(a.c) && !isTerminal(out) {
 				a.c.SetOut(text.Unwrap(out)) // sha256sum needs the bytes of the names
 			}
-			return failures(a.Manifest(a.ctx, a.args, func(e archive.ManifestEntry) error {
+			return failures(a.files.Manifest(a.ctx, a.args, func(e archive.ManifestEntry) error {
 				a.print(e, "%s", e)
 				return nil
 			}))

@@ -159,7 +159,7 @@ func (a *archiveCall) list(first listedFile, describe func(*archive.FileStatus) 
 
 func newArchiveLs() *cobra.Command {
 	c := &cobra.Command{
-		Use: "ls [--unchecked] [PATH...]", Short: "show the state and the copies of files",
+		Use: "ls [--unchecked] [--files-from FILE] [PATH...]", Short: "show the state and the copies of files",
 		Example: "  scoutfs archive ls /mnt/archive/projects",
 		Long: `Print the state, the size, the copies and the path of the files at and below each PATH,
 their position in the queue of recalls, and when a pending file gets its copies. The option
@@ -170,7 +170,7 @@ their position in the queue of recalls, and when a pending file gets its copies.
 		}),
 	}
 	c.Flags().Bool("unchecked", false, "list only online files that have a copy but no read checksums")
-	return c
+	return withFilesFrom(c)
 }
 
 // describeFile returns one line for a pipe. A terminal gets each next step in a line of its own.
