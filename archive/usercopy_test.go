@@ -37,7 +37,7 @@ func TestUserCopiesOwnFilesNow(t *testing.T) {
 		if r, err := o.user(1).CopyNow(t.Context(), []string{"mine"}); err != nil || r.Files+r.Objects+r.Failed != 0 {
 			t.Errorf("again: %+v, %v", r, err)
 		}
-		o.Restore(false, Store2).ExpectData("mine", Contents("mine", 10))
+		o.Restore(false, Store2).ExpectTexts("mine", string(Contents("mine", 10)))
 	})
 }
 
@@ -48,7 +48,8 @@ func TestUserLearnsOfMissingCopy(t *testing.T) {
 		o.newFile("b", 1)
 		FillUp(o.Store2, 0)
 		_, stop := o.serve(1)
-		if _, err := o.user(1).CopyNow(t.Context(), []string{"a", "b"}); !strings.Contains(fmt.Sprint(err), "at most 1") {
+		_, err := o.user(1).CopyNow(t.Context(), []string{"a", "b"})
+		if !strings.Contains(fmt.Sprint(err), "at most 1") {
 			t.Errorf("too many files: %v", err)
 		}
 		r, err := o.user(1).CopyNow(t.Context(), []string{"a"})
@@ -64,7 +65,7 @@ func TestUserLearnsOfMissingCopy(t *testing.T) {
 
 func TestUserManifestNeedsRightToRead(t *testing.T) {
 	inOffice(t, func(t *testing.T, o office) {
-		o.EditPolicy("[[rule]]", "[[rule]]\nfixity = \"sha256\"")
+		askForFixity(o.Node)
 		o.newFile("mine", 1)
 		o.newFile("secret", 2)
 		o.Run(RunNow)

@@ -80,7 +80,7 @@ func (a *archiveCall) checkLinks(p *archive.Plan) {
 	const advice = "'find DIR -xtype f -print0 | scoutfs archive stage --files-from -'"
 	for _, top := range a.args {
 		links, hasFiles := int64(0), false
-		// The plan has reported what cannot be read. The slash follows a link, and fails for a file.
+		// The plan reports what cannot be read. The slash follows a link, and fails for a file.
 		_ = filepath.WalkDir(top+"/", func(_ string, e fs.DirEntry, err error) error {
 			if err == nil && e.Type() == fs.ModeSymlink {
 				links++

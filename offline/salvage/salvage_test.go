@@ -428,7 +428,8 @@ func TestFullDevice(t *testing.T) {
 // unfinished. That also holds for rules that it takes from the damaged leaf.
 func TestProjectsNeedCount(t *testing.T) {
 	want := map[uint64]format.ProjectLimits{
-		5: {Bytes: 1 << 20, Inodes: 9, Total: 1 << 40}, 6: {Bytes: 1 << 30, Total: format.NoProjectLimit, Counting: true},
+		5: {Bytes: 1 << 20, Inodes: 9, Total: 1 << 40},
+		6: {Bytes: 1 << 30, Total: format.NoProjectLimit, Counting: true},
 	}
 	intact, leaf := small(t, testvolume.Options{}, func(v *volume.Volume, dir format.Ino) {
 		for id, limits := range want {

@@ -36,7 +36,7 @@ func TestArchiveUsersCopyNow(t *testing.T) {
 	a := NewArchiver(NewVolume(t).Mount())
 	a.Do(userHelpers + `
 		rule 'path = "t"\nfixity = "sha256"\ncopies = [{to = "copy1", age = "1h"}, {to = "copy2", age = "1h"}]'
-		mkdir -m 755 t t/d; for f in d/a d/$'b\n\xff' secret; do random 5000 "t/$f"; done
+		mkdir -m 755 t t/d; for f in d/a d/$'b\n\xff' secret; do head -c 5000 /dev/urandom > "t/$f"; done
 		ln t/d/a t/d/same; touch t/d/empty; chown -R 1000 t/d; chmod 600 t/secret
 		refuses 'no archive agent runs' U run --now t/d; refuses 'as root' U run --once .`)
 	a.Agent()
@@ -71,7 +71,7 @@ func TestArchiveFilesFrom(t *testing.T) {
 			find t/links -xtype f -print0 | X stage --files-from -; all releasable t/objects/a
 			refuses 'staged 1 file' list <(echo t/missing; cat ../crlf) stage
 			says 'staged 1 file' list ../nul stage; all releasable t/objects
-			refuses 'entry 1: it is longer than a path' list <(tr '\0' x < /dev/zero) ls
+			refuses 'entry 1: it is longer than a path' list <(tr '\0' x < /dev/zero || true) ls
 			refuses 'read the list .nothing.: no such file' X ls --files-from nothing`)
 	}
 }
