@@ -29,6 +29,8 @@ const (
 	HoldRole = "hold"
 	// RestoreRole is the role of a restore, which applies the holds of its files.
 	RestoreRole = "restore"
+	// UserCopyRole is the role of the copies that an agent makes at once for an ordinary user.
+	UserCopyRole = "user copy"
 
 	// level says what this program can do. Release 0.7 has oldestLevel, and earlier ones have less.
 	level       = 6
