@@ -38,10 +38,12 @@ func ReadPaths(r io.Reader) (paths []string, _ error) {
 		if err != nil && err != io.EOF {
 			return nil, fmt.Errorf("entry %d: %w", nr, err)
 		}
-		if size += len(entry) + pathCost; size > maxPathList {
+		size += len(entry) + pathCost
+		if size > maxPathList {
 			return nil, TooLargeError(maxPathList)
 		}
-		if entry = bytes.TrimSuffix(entry, []byte{separator}); separator != 0 {
+		entry = bytes.TrimSuffix(entry, []byte{separator})
+		if separator != 0 {
 			entry = bytes.TrimSuffix(entry, []byte("\r"))
 		}
 		if len(entry) > 0 {

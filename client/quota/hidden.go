@@ -32,7 +32,8 @@ func WarnHidden(w io.Writer, added, all []format.QuotaRule) {
 			if i == j || j < i && isAdded[all[j]] || !hides(greater, lesser) {
 				continue
 			}
-			if warnings++; warnings > maxHiddenWarnings {
+			warnings++
+			if warnings > maxHiddenWarnings {
 				fmt.Fprintln(w, "warning: further rules hide each other: see `scoutfs quota-list`")
 				return
 			}

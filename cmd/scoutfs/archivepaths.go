@@ -85,7 +85,8 @@ func (a *archiveCall) checkLinks(p *archive.Plan) {
 			if err == nil && e.Type() == fs.ModeSymlink {
 				links++
 			}
-			if hasFiles = hasFiles || err == nil && e.Type().IsRegular(); hasFiles && p.Files > 0 {
+			hasFiles = hasFiles || err == nil && e.Type().IsRegular()
+			if hasFiles && p.Files > 0 {
 				return fs.SkipAll
 			}
 			return a.ctx.Err()

@@ -108,7 +108,7 @@ var ownErrors = []struct {
 	{"archive test-destination exec:PATH", 1, same("no path or arguments")},
 	{"archive undelete PATH", 1, [3]string{asksAgent[0], asksAgent[0], opens[2]}},
 	{"archive versions PATH", 1, [3]string{asksAgent[0], asksAgent[0], opens[2]}},
-	{"archive manifest PATH", 1, needsRoot},
+	{"archive manifest PATH", 1, asksAgent},
 	{"archive import RUN PATH", 1, needsRoot},
 	{"archive reconcile PATH", 1, needsRoot},
 }
