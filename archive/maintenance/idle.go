@@ -46,7 +46,8 @@ func (s *idleSearch) queue() {
 
 // finish queues the last files, and reports a failure.
 func (s *idleSearch) finish(r *env.Report) {
-	if s.queue(); s.err != nil {
+	s.queue()
+	if s.err != nil {
 		s.env.Fail(r, "cannot queue files for release_after", "the queue", s.err)
 	}
 }
