@@ -131,7 +131,7 @@ func describeForecast(f *archive.Forecast) string {
 		if title, _, _ := strings.Cut(r.Rule, " ("); r.Former > 0 {
 			warnings = append(warnings, "", fmt.Sprintf("keep_deleted falls from %s to %s for %s.",
 				describeKeep(r.Former), keep, title),
-				"The next repack gives up the deleted files and earlier versions that are older.")
+				"The next repack gives up older deleted files and versions, unless they are held.")
 		}
 	}
 	row(f.Sum, fmt.Sprintf("%-12s  all rules", ""))

@@ -27,7 +27,10 @@ func TestGroupsGuide(t *testing.T) {
 		rule=$(sed -n '/^\[\[rule/,/^copies/p' $page)
 		awk -v rule="$rule" '/^\[\[rule/ && !done++ { print rule } 1' .scoutfs-archive/policy.toml >/var/tmp/new.toml`
 	const asMember = `scoutfs() { setpriv --reuid 4001 --regid 4001 --clear-groups scoutfs "$@"; }
-		until [[ $(scoutfs archive ls --json physics 2>&1) == *'path = physics'* ]]; do sleep 0.1; done`
+		for _ in {1..600}; do # until the agent has the new policy
+			if [[ $(scoutfs archive ls --json physics 2>&1) == *'if unused until'* ]]; then break; fi
+			sleep 0.1
+		done`
 	Transcript{Page: page, First: "page=$(realpath " + page + ")", Cues: []Cue{
 		{Command: "project set", AnyNumber: true},
 		{Command: "check --policy", Before: prepare},
