@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"scoutfs/base/text"
@@ -83,4 +84,22 @@ func (v ByteCount) Set(s string) error {
 		s = fmt.Sprint(n)
 	}
 	return v.Value.Set(s)
+}
+
+// CompleteList offers words, also after a comma.
+func CompleteList(words []string) cobra.CompletionFunc {
+	return func(_ *cobra.Command, _ []string, typed string) (list []string, _ cobra.ShellCompDirective) {
+		directive := cobra.ShellCompDirectiveNoFileComp
+		before := typed[:strings.LastIndex(typed, ",")+1]
+		for _, word := range words {
+			if !strings.HasPrefix(before+word, typed) {
+				continue
+			}
+			list = append(list, before+word)
+			if strings.HasSuffix(word, "=") {
+				directive |= cobra.ShellCompDirectiveNoSpace
+			}
+		}
+		return list, directive
+	}
 }

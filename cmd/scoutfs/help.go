@@ -5,12 +5,16 @@ package main
 import (
 	"fmt"
 	"io"
+	"log/slog"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"scoutfs/archive"
+	"scoutfs/archive/policy"
 	"scoutfs/cmd/cmdline"
 	"scoutfs/format"
+	"scoutfs/mount"
 )
 
 // printUsage prints the first level of help.
@@ -72,4 +76,41 @@ func printAllCommands(w io.Writer, root *cobra.Command) {
 	}
 	fmt.Fprint(w, "\n'scoutfs help completion' says how a shell completes these commands.\n")
 	printFormatVersions(w)
+}
+
+// optionWords has the values that completion offers, by command and option.
+var optionWords = map[string][]string{
+	"archive audit --by": policy.Owners,
+	"archive log --by":   logGroupings,
+	"archive log --kind": archive.EventKinds,
+	"du --by":            {"dir", "user", "group", "project", "age", "size", "state"},
+	"top --by":           {"op", "user", "program"},
+	"mount --options":    mount.OptionWords(),
+	"setup --options":    mount.OptionWords(),
+}
+
+// addCompletions makes a shell offer the values of a command's options.
+func addCompletions(c *cobra.Command) {
+	// Both calls fail only for an option that the command lacks.
+	_ = c.RegisterFlagCompletionFunc("destination", completeDestination)
+	for key, words := range optionWords {
+		option, isOwn := strings.CutPrefix(key, commandName(c)+" --")
+		if isOwn {
+			_ = c.RegisterFlagCompletionFunc(option, cmdline.CompleteList(words))
+		}
+	}
+}
+
+// completeDestination asks the volume of the first argument, or the one that a report would take.
+func completeDestination(c *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
+	call := &archiveCall{c: c, args: args}
+	if call.completeArgs() != nil {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	a, err := archive.Open(call.args[0], archive.Options{Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	defer a.Close()
+	return cmdline.CompleteList(a.Dir.Policy().Names())(c, args, typed)
 }

@@ -22,7 +22,7 @@ func TestGroupsGuide(t *testing.T) {
 	a.Do(`mkdir ` + v.Meta + `.copies; A init --to ` + v.Meta + `.copies --to /mnt/vault .`)
 	a.Agent()
 	const prepare = `mount -t tmpfs tmpfs /var/tmp
-		mkdir physics/run17; for f in a b c; do yes $f | head -c 3M >physics/run17/$f.dat || true; done
+		mkdir physics/run17; for f in a b c; do head -c 3M /dev/urandom >physics/run17/$f.dat; done
 		chown -R 4001 physics/run17
 		rule=$(sed -n '/^\[\[rule/,/^copies/p' $page)
 		awk -v rule="$rule" '/^\[\[rule/ && !done++ { print rule } 1' .scoutfs-archive/policy.toml >/var/tmp/new.toml`
