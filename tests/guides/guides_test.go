@@ -161,7 +161,8 @@ func TestGuideTrees(t *testing.T) {
 }
 
 func TestGuideSecurity(t *testing.T) {
-	runGuide(t, "security.md", mounted+"mkdir $M/run17; echo 42 >$M/run17/results", Cue{Command: "rm /mnt", Exit: 1})
+	runGuide(t, "security.md", mounted+"make_archive; mkdir $M/run17; echo 42 >$M/run17/results",
+		Cue{Command: "rm /mnt", Exit: 1})
 }
 
 func TestGuideFencing(t *testing.T) {
