@@ -128,6 +128,15 @@ func TestHoldsOverlap(t *testing.T) {
 	})
 }
 
+func TestHeldFileIsHealed(t *testing.T) {
+	Simulate(t, func(t *testing.T, w *World) {
+		data := w.ArchiveAndRot("case/f", 300_000, 1000)
+		w.Run(HoldTree(".", NoTime), Task("scrub"))
+		w.ExpectData("case/f", data)
+		expectHeld(w.Node, true, "case/f")
+	})
+}
+
 func TestHoldEnds(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
 		makeTree(w)

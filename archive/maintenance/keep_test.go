@@ -223,15 +223,21 @@ func TestHoldStopsRunningRepack(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
 		w.KeepDeletedFor("0")
 		w.ArchiveAlone("first", 1000)
+		time.Sleep(time.Second)
 		archiveAt(w, "case/f")
 		w.Remove("first")
 		w.Remove("case/f")
-		var isHeld atomic.Bool
-		p := w.Process()
+		var hasBegun atomic.Bool
+		held, p := make(chan struct{}), w.Process()
 		p.SetHook(func(c simtest.Call, do func() error) error {
-			if c.Op == "store.Delete" && strings.HasPrefix(c.Name, destination.ObjectsPrefix) && !isHeld.Swap(true) {
-				w.Run(HoldTree("case", NoTime))
+			if c.Op != "store.Delete" || !strings.HasPrefix(c.Name, destination.ObjectsPrefix) {
+				return do()
 			}
+			if !hasBegun.Swap(true) {
+				w.Run(HoldTree("case", NoTime))
+				close(held)
+			}
+			<-held // the other destination must not get ahead of the hold
 			return do()
 		})
 		err := FailureOf(RunIn(p, Task("repack")))
