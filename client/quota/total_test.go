@@ -5,6 +5,7 @@ package quota_test
 import (
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"scoutfs/client/quota"
 	"scoutfs/format"
@@ -63,6 +64,7 @@ func TestTotalHolds(t *testing.T) {
 		third, _ := n.released(dir, "third", 8*kib)
 		n.ok(v.Unlink(user, dir, "third"))
 		v.Forget(third, 1)
+		synctest.Wait() // the deletion runs in the background
 		n.ok(n.tree(dir).Set(quota.Change{Bytes: new(uint64(0))}))
 		n.file(dir, "next", 32*kib)
 		n.exact("moved out and deleted", dir)
