@@ -24,7 +24,7 @@ import (
 type Share struct {
 	Owner       uint64
 	Destination string
-	Tally
+	Sum
 }
 
 // Bill adds up the copies that the files at and below the paths record, by one of [policy.Owners].
@@ -57,7 +57,7 @@ func (m *Tasks) Bill(ctx context.Context, paths []string, by string) ([]Share, e
 	for key, value := range copies.Scan("") {
 		if place := key[:len(key)-len(spill.Key(0))]; place != last {
 			at := [2]uint64{spill.Number(value, 0), spill.Number(value, 1)}
-			s := Share{at[0], names[at[1]], sums[at].Tally}
+			s := Share{at[0], names[at[1]], sums[at].Sum}
 			s.add(int64(spill.Number(value, 2)))
 			sums[at], last = s, place
 		}

@@ -22,28 +22,20 @@ import (
 // Census is the result of the command audit. A file with several names counts once.
 type Census struct {
 	Time time.Time `json:"time"` // when it began
-	Tally
-	Empty    Tally `json:"empty"`      // the files without data, which need no copy
-	Excluded Tally `json:"no_archive"` // the files whose rule asks for no copy
+	Sum
+	Empty    Sum `json:"empty"`      // the files without data, which need no copy
+	Excluded Sum `json:"no_archive"` // the files whose rule asks for no copy
 	// Independent has the other files, by the number of their good copies on different media.
-	Independent  []Tally                   `json:"independent_copies"`
+	Independent  []Sum                     `json:"independent_copies"`
 	Destinations []*GoodCopies             `json:"destinations"`
 	Exceptions   map[inode.Shortfall]int64 `json:"exceptions"` // the files for each reason
 	IsGood       bool                      `json:"ok"`
 }
 
-// Tally is some files and their bytes.
-type Tally struct {
-	Files int64 `json:"files"`
-	Bytes int64 `json:"bytes"`
-}
-
-func (t *Tally) add(bytes int64) { t.Files, t.Bytes = t.Files+1, env.SumOf(t.Bytes, bytes) }
-
 // GoodCopies are the files whose present data one destination has.
 type GoodCopies struct {
 	Destination string `json:"destination"`
-	Tally
+	Sum
 	Oldest time.Time `json:"oldest_verification,omitzero"`
 	// TrustsUploads says that an upload counts as a verification there.
 	TrustsUploads bool `json:"trusts_uploads,omitempty"`
@@ -97,7 +89,7 @@ func (m *Tasks) Census(ctx context.Context, paths []string, report func(*Excepti
 		return nil, err
 	}
 	c := &census{Tasks: m, report: report}
-	c.Time, c.Exceptions, c.Independent = m.env.Now(), make(map[inode.Shortfall]int64), []Tally{}
+	c.Time, c.Exceptions, c.Independent = m.env.Now(), make(map[inode.Shortfall]int64), []Sum{}
 	for _, name := range m.dir.Policy().Names() {
 		s := &stock{name: name, shared: m.censusSpace(), Destination: name}
 		defer s.shared.Close()
@@ -187,7 +179,7 @@ func (c *census) judge(ctx context.Context, path string, f *inode.File) error {
 		c.Excluded.add(f.Size)
 	} else {
 		for len(c.Independent) <= len(apart) {
-			c.Independent = append(c.Independent, Tally{})
+			c.Independent = append(c.Independent, Sum{})
 		}
 		c.Independent[len(apart)].add(f.Size)
 		if len(apart) == 0 && len(found) == 0 { // offline data needs a copy, whatever its rule says

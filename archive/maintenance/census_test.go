@@ -50,7 +50,7 @@ func expectAudit(h *Node, want string, names ...string) (c *Census) {
 		if err != nil || got != want || census.IsGood != (want == "") {
 			h.T.Fatalf("the audit finds %q and %+v, %v; want %q", got, census, err, want)
 		}
-		if c != nil && (c.Tally != census.Tally || !slices.Equal(c.Independent, census.Independent)) {
+		if c != nil && (c.Sum != census.Sum || !slices.Equal(c.Independent, census.Independent)) {
 			h.T.Errorf("the view gives %+v, and the mount %+v", c, census)
 		}
 		c = census
@@ -184,7 +184,7 @@ func TestAuditCountsTheFilesOfItsPaths(t *testing.T) {
 		w.Write("a/x.tmp", Contents("x", 30))
 		w.Write("ab/pending", Contents("y", 4))
 		c := expectAudit(w.Node, "", "a", "a/link1")
-		got := fmt.Sprint(c.Tally, c.Empty, c.Excluded, c.Independent, c.Destinations[1].Tally)
+		got := fmt.Sprint(c.Sum, c.Empty, c.Excluded, c.Independent, c.Destinations[1].Sum)
 		if want := "{4 1230} {1 0} {1 30} [{0 0} {0 0} {2 1200}] {2 1200}"; got != want {
 			t.Errorf("the sums are %s, want %s", got, want)
 		}

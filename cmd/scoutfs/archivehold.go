@@ -25,7 +25,7 @@ that tree. The files can still be read, copied, released and recalled.
 Without --until, a hold stands until root lifts it. Repeat the command to
 extend a hold. The log records each change, and a restore brings holds back.
 
-A hold does not stop someone who can write to the devices or to a destination.`,
+A hold does not stop writes to the devices or to a destination.`,
 		Example: `  scoutfs archive hold --reason "case 27-114" /mnt/archive/smith/trial
   scoutfs archive hold --list /mnt/archive
   scoutfs archive hold --lift /mnt/archive/smith/trial`,
