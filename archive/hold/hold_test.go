@@ -128,6 +128,24 @@ func TestHoldsOverlap(t *testing.T) {
 	})
 }
 
+func TestRepeatedHoldFails(t *testing.T) {
+	Simulate(t, func(t *testing.T, w *World) {
+		makeTree(w)
+		w.Run(HoldTree("case", NoTime))
+		p, bad := w.Process(), w.Stat("case/sub/b").Ino
+		p.SetHook(func(c simtest.Call, do func() error) error {
+			if c.Name == format.HeldName && c.Ino == bad {
+				return syscall.EIO
+			}
+			return do()
+		})
+		err := FailureOf(RunIn(p, HoldTree("case", NoTime)))
+		if list := w.Holds(); err == nil || len(list) != 1 || list[0].Complete {
+			t.Errorf("the hold gives %v, and the holds are %+v", err, list)
+		}
+	})
+}
+
 func TestHeldFileIsHealed(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
 		data := w.ArchiveAndRot("case/f", 300_000, 1000)

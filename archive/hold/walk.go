@@ -33,7 +33,12 @@ func (m *Holder) Apply(ctx context.Context, top format.Ino) error {
 			return err
 		}
 	}
-	if err := w.descend(ctx); err != nil || m.Report.Failed > failed {
+	err = w.descend(ctx)
+	hasFailures := m.Report.Failed > failed
+	if hasFailures { // an earlier walk may have left the mark
+		err = env.First(err, env.Ignore(v.RemoveHidden(top, inode.AppliedMark), unix.ENODATA))
+	}
+	if err != nil || hasFailures {
 		return env.First(err, v.Commit())
 	}
 	if err := v.SetHidden(top, inode.AppliedMark, "", 0); err != nil {

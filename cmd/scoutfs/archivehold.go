@@ -62,7 +62,11 @@ func (a *archiveCall) hold(until, reason string) error {
 			return usagef("option '--until' takes a date such as 2030-12-31")
 		}
 	}
-	return a.report("held FILES, counting directories")(a.Hold(a.ctx, a.args[0], end, reason))
+	r, err := a.Hold(a.ctx, a.args[0], end, reason)
+	if r.Failed > 0 {
+		return a.report("held only FILES, so the hold is not complete")(r, err)
+	}
+	return a.report("held FILES, counting directories")(r, err)
 }
 
 func (a *archiveCall) lift() error {
@@ -91,7 +95,11 @@ func describeHold(h archive.Hold) string {
 	if !h.Until.IsZero() {
 		end = h.Until.Local().Format(time.DateTime)
 	}
-	s := fmt.Sprintf("%s\n  held since %s until %s", text.SafeName(h.Path), h.Since.Local().Format(time.DateTime), end)
+	since := "an unknown time"
+	if !h.Since.IsZero() {
+		since = h.Since.Local().Format(time.DateTime)
+	}
+	s := fmt.Sprintf("%s\n  held since %s until %s", text.SafeName(h.Path), since, end)
 	if h.Reason != "" {
 		s += "\n  reason: " + text.SafeLine(h.Reason)
 	}
