@@ -73,8 +73,8 @@ type archiveCall struct {
 	ctx              context.Context
 	args             []string
 	options          archive.Options
-	console          *console // nil unless a person watches
-	request          string   // the recall that the command has queued
+	console          *console
+	request          string // the recall that the command has queued
 }
 
 // archiveRun returns the RunE of a command. It ends fn at SIGINT and SIGTERM, and shows progress on
@@ -112,23 +112,22 @@ func (a *archiveCall) startLog(w io.Writer) (stop func()) {
 	if !isAgent {
 		a.options.Meter = &archive.Meter{IsShown: isWatched}
 	}
-	if isWatched {
-		a.console = &console{w: w, printed: make(map[string]bool)}
-		a.options.Log = slog.New(a.console)
-		if slices.Contains(withoutProgress, a.c.Name()) {
-			return func() {}
-		}
-		return a.console.follow(a.c.Name(), a.options.Meter)
-	}
-	if a.c.Name() == "run" { // applications depend on the agent, not on its log
+	if isAgent { // applications depend on the agent, not on its log
 		log := newDaemonLog(w, "archive", a.args[0])
 		if !isTerminal(w) {
 			a.c.Root().SetErr(log)
 		}
 		w = log
 	}
-	a.options.Log = slog.New(slog.NewTextHandler(w, nil))
-	return func() {}
+	a.console = newConsole(w)
+	a.options.Log = slog.New(a.console)
+	if isService {
+		a.options.Log = slog.New(slog.NewTextHandler(w, nil))
+	}
+	if !isWatched || slices.Contains(withoutProgress, a.c.Name()) {
+		return func() {}
+	}
+	return a.console.follow(a.c.Name(), a.options.Meter)
 }
 
 // onArchive is archiveRun for the archive that has the first argument.

@@ -75,7 +75,7 @@ func (a *archiveCall) importFiles(q archive.ImportOptions) (err error) {
 		return err
 	}
 	defer a.Close()
-	if a.console != nil {
+	if a.options.Meter.IsShown {
 		q.Progress = func() {} // the line of progress replaces the lines in the log
 	}
 	debug.SetGCPercent(400) // the heap is small, and does not grow with the files

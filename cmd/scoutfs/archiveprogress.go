@@ -25,8 +25,8 @@ const (
 	clearLine    = "\r\x1b[K"
 )
 
-// console shows the progress of an archive command on the last line of a terminal, and its warnings
-// and errors above that line. It is the [slog.Handler] of such a command.
+// console is the [slog.Handler] of an archive command. It prints each warning and error once, as a
+// sentence. On a terminal it can show the progress on the last line, below them.
 type console struct {
 	w io.Writer
 
@@ -35,6 +35,8 @@ type console struct {
 	failures int64           // the failures that were printed
 	printed  map[string]bool // recent lines; the walks of several destinations meet the same faults
 }
+
+func newConsole(w io.Writer) *console { return &console{w: w, printed: make(map[string]bool)} }
 
 // follow redraws the line until the returned function is called.
 func (c *console) follow(name string, meter *archive.Meter) (stop func()) {
@@ -66,12 +68,8 @@ func (c *console) draw(line string) {
 	c.isDrawn = true
 }
 
-// above takes the line of progress away, and calls print. A nil console only does the latter.
+// above takes the line of progress away, and calls print.
 func (c *console) above(print func()) {
-	if c == nil {
-		print()
-		return
-	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.isDrawn {
@@ -189,7 +187,7 @@ func sentenceOf(r slog.Record) (line string, isFailure bool) {
 // summarize keeps the error of a command from repeating the failures that were printed.
 func (c *console) summarize(err error) error {
 	failed, ok := err.(*failuresError)
-	if !ok || c == nil || c.failures < failed.Failed {
+	if !ok || c.failures < failed.Failed {
 		return err
 	}
 	if failed.Failed == 1 {

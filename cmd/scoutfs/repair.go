@@ -114,7 +114,7 @@ func (v *checkedVolume) salvage(ctx context.Context, a *checkArgs) (*check.Repor
 		ctx context.Context, addresses []string, fsid uint64, exist []format.Ino, mayExist func(format.Ino) bool,
 	) ([]*container.Entry, error) {
 		useArchiveEnv(a.log)
-		o := archive.Options{Log: slog.New(slog.NewTextHandler(a.log, nil)), KeyFile: a.archiveKey}
+		o := archive.Options{Log: slog.New(newConsole(a.log)), KeyFile: a.archiveKey}
 		return archive.LastKnown(ctx, addresses, fsid, exist, mayExist, o)
 	}
 	if v.bar != nil {

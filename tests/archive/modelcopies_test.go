@@ -84,7 +84,7 @@ func (s *modelSite) copyBusyFiles() {
 		exact := filepath.Join(spare, db)
 		if err != nil {
 			beside, _ := filepath.Glob(exact + ".exact-*")
-			if len(beside) != 1 || !strings.Contains(err.Error(), "1 failure, the first: "+db) {
+			if len(beside) != 1 || !strings.Contains(err.Error(), "error: "+db) {
 				s.t.Fatalf("a restore from %s offers %q: %v", from, beside, err)
 			}
 			exact = beside[0]

@@ -32,7 +32,7 @@ func TestStoredArchive(t *testing.T) {
 	a.Do(`
 		same_states() { A ls kept | sed "s|$(pwd -P)/||" | diff -a ../said/states -; }
 		same_states
-		refuses '^1 failure, the first: kept/offline/damaged: the checksum is wrong' A verify .
+		refuses '^error: kept/offline/damaged: .*the checksum is wrong' A verify .
 		same_states
 		A undelete gone; A stage gone`)
 	expectSaid(a, "gone")
