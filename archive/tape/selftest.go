@@ -14,6 +14,7 @@ import (
 
 	"scoutfs/archive/tape/cartridge"
 	"scoutfs/archive/tape/library"
+	"scoutfs/base/text"
 )
 
 // Test proves a drive on a blank or scratch cartridge, with the code that writes and reads objects.
@@ -51,7 +52,7 @@ func (s *Server) Test(ctx context.Context, name, drive string, size int64, repor
 			}
 			result := "ok"
 			if step.bytes > 0 {
-				result = fmt.Sprintf("ok at %.0f MB/s", float64(step.bytes)/1e6/time.Since(start).Seconds())
+				result = "ok at " + text.Size(float64(step.bytes)/time.Since(start).Seconds()) + "/s"
 			}
 			report(step.name, result)
 		}

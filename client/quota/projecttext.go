@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"strconv"
-	"strings"
 	"syscall"
 	"text/tabwriter"
 	"time"
@@ -94,15 +93,9 @@ func Print(out io.Writer, list []Status, asJSON bool) error {
 		return format(n)
 	}
 	for _, s := range list {
-		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%d\t%s\t%s\t%s\n", s.Project, withUnit(s.Bytes), limit(s.Limit, withUnit),
-			withUnit(s.Total), limit(s.TotalLimit, withUnit), s.Inodes, limit(s.InodeLimit, number),
-			s.State, cmp.Or(text.SafeLine(s.Path), "(removed)"))
+		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%d\t%s\t%s\t%s\n", s.Project, text.Size(s.Bytes),
+			limit(s.Limit, text.Size), text.Size(s.Total), limit(s.TotalLimit, text.Size),
+			s.Inodes, limit(s.InodeLimit, number), s.State, cmp.Or(text.SafeLine(s.Path), "(removed)"))
 	}
 	return w.Flush()
-}
-
-// withUnit writes bytes as the option --limit takes them.
-func withUnit(bytes uint64) string {
-	n, unit := text.InUnits(float64(bytes))
-	return strings.TrimSuffix(strconv.FormatFloat(n, 'f', 1, 64), ".0") + strings.TrimSuffix(unit, "B")
 }

@@ -19,9 +19,9 @@ import (
 func TestLineOfProgress(t *testing.T) {
 	const m = 1 << 20
 	for want, readings := range map[string][]archive.Progress{
-		"working for 3s":            {{}, {}},
-		"2 files, 3.00MB, 4.00MB/s": {{Bytes: m}, {Files: 2, Bytes: 3 * m}},
-		"5 of 20 files, 10.00MB of 40.00MB, 25%, 4.00MB/s, 8s left": {
+		"working for 3s":              {{}, {}},
+		"2 files, 3.00MiB, 4.00MiB/s": {{Bytes: m}, {Files: 2, Bytes: 3 * m}},
+		"5 of 20 files, 10.0MiB of 40.0MiB, 25%, 4.00MiB/s, 8s left": {
 			{Files: 4, Bytes: 8 * m}, {Files: 5, Bytes: 10 * m, TotalFiles: 20, TotalBytes: 40 * m},
 		},
 	} {
@@ -33,7 +33,7 @@ func TestLineOfProgress(t *testing.T) {
 
 func TestFailureIsOneSentence(t *testing.T) {
 	var screen strings.Builder
-	c := &console{w: &screen, printed: make(map[string]bool)}
+	c := newConsole(&screen)
 	fail := func(name string) {
 		slog.New(c).Error("cannot read a file"+archive.FailureAdvice, "name", name, "err", syscall.EIO)
 	}

@@ -170,7 +170,7 @@ func TestSizes(t *testing.T) {
 	for n, want := range map[uint64]string{
 		0: "0.00B", 1023: "1023.00B", 1536: "1.50KB", 64 << 30: "64.00GB", math.MaxUint64: "16.00EB",
 	} {
-		if got := base(n); got != want {
+		if got := dfSize(n); got != want {
 			t.Errorf("%d: %s", n, got)
 		}
 	}

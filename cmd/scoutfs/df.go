@@ -73,7 +73,7 @@ func printDf(w io.Writer, lines []usage, human bool) error {
 	for _, l := range lines {
 		amount := func(blocks uint64) string {
 			if human {
-				return base(blocks * l.BlockSize)
+				return dfSize(blocks * l.BlockSize)
 			}
 			return fmt.Sprint(blocks)
 		}
@@ -99,8 +99,10 @@ func printDf(w io.Writer, lines []usage, human bool) error {
 	return err
 }
 
-// base formats a number of bytes in the greatest unit that fits.
-func base(bytes uint64) string {
+func base(bytes uint64) string { return text.Size(bytes) }
+
+// dfSize formats a number of bytes as the original's df does.
+func dfSize(bytes uint64) string {
 	n, unit := text.InUnits(float64(bytes))
 	return fmt.Sprintf("%.2f%s", n, unit)
 }

@@ -46,21 +46,18 @@ many as the file has data. A smaller rest looks like that of a write, and is fre
 }
 
 func printFreed(w io.Writer, sum query.Freed, isDryRun bool) error {
-	size := func(bytes uint64) string {
-		n, unit := text.InUnits(float64(bytes))
-		return fmt.Sprintf("%.2f %s", n, unit)
-	}
 	verb := "freed"
 	if isDryRun {
 		verb = "would free"
 	}
-	lines := fmt.Sprintf("%s %s in %s\n", verb, size(sum.Bytes), plural(int64(sum.Files), "file"))
+	lines := fmt.Sprintf("%s %s in %s\n", verb, text.Size(sum.Bytes), plural(int64(sum.Files), "file"))
 	if sum.Kept > 0 {
-		lines += fmt.Sprintf("%s stay, since programs may have asked for them: --all frees them too\n", size(sum.Kept))
+		lines += fmt.Sprintf("%s stay, since programs may have asked for them: --all frees them too\n",
+			text.Size(sum.Kept))
 	}
 	if sum.Skipped > 0 {
 		lines += fmt.Sprintf("%s stay in files that have just changed or are attached: run the command again later\n",
-			size(sum.Skipped))
+			text.Size(sum.Skipped))
 	}
 	_, err := io.WriteString(w, lines)
 	return err

@@ -18,6 +18,7 @@ import (
 func newByteBar(w io.Writer, size int64, what string, more ...progressbar.Option) *progressbar.ProgressBar {
 	return progressbar.NewOptions64(size, append([]progressbar.Option{progressbar.OptionSetWriter(text.Unwrap(w)),
 		progressbar.OptionSetDescription(what), progressbar.OptionShowBytes(true),
+		progressbar.OptionUseIECUnits(true),
 		progressbar.OptionSetSpinnerChangeInterval(0), // otherwise a goroutine draws it for ever
 		progressbar.OptionThrottle(100 * time.Millisecond), progressbar.OptionClearOnFinish()}, more...)...)
 }

@@ -81,7 +81,7 @@ func Judge(st *tape.Status) (list []health.Finding) {
 		add(p.IsStuck, "tape_cartridge_wanted", label, "insert a cartridge of pool %s that has room", p.Name)
 		room := ""
 		if p.Room > 0 {
-			room = fmt.Sprintf(", and room for %.1f GB", float64(p.Room)/1e9)
+			room = ", and room for " + text.Size(p.Room)
 		}
 		add(p.Blank < st.MinBlank, "tape_blanks_low", label, "pool %s has %s%s", p.Name,
 			text.Counted(p.Blank, "blank cartridge", "blank cartridges"), room)

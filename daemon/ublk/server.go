@@ -178,8 +178,8 @@ func (s *Server) checkFile(a *attached, r *Request) error {
 	case in.OfflineBlocks > 0 && !r.Archived:
 		return fmt.Errorf("it is archived: stage it, or let requests wait with --archived: %w", syscall.ENODATA)
 	case holes > free && !r.ReadOnly && !r.Sparse:
-		return fmt.Errorf("it is sparse, with %d MiB of holes, and the volume has %d MiB free: "+
-			"use --sparse if writes may fail: %w", holes>>20, free>>20, syscall.ENOSPC)
+		return fmt.Errorf("it is sparse, with %s of holes, and the volume has %s free: "+
+			"use --sparse if writes may fail: %w", text.Size(holes), text.Size(free), syscall.ENOSPC)
 	}
 	return nil
 }

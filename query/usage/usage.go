@@ -8,6 +8,8 @@ import (
 	"math/big"
 	"math/bits"
 	"strconv"
+
+	"scoutfs/base/text"
 )
 
 // Bytes is a sum of 128 bits, since three sparse files can have more bytes than 64 bits hold.
@@ -39,22 +41,7 @@ func (b Bytes) String() string {
 // MarshalJSON returns the exact number.
 func (b Bytes) MarshalJSON() ([]byte, error) { return []byte(b.String()), nil }
 
-// human returns three digits or four, and a unit.
-func (b Bytes) human() string {
-	n, unit := b.float(), 0
-	for ; n >= 1023.5 && unit < len(units)-1; unit++ {
-		n /= 1024
-	}
-	decimals := 0
-	if unit > 0 && n < 9.995 {
-		decimals = 2
-	} else if unit > 0 && n < 99.95 {
-		decimals = 1
-	}
-	return strconv.FormatFloat(n, 'f', decimals, 64) + " " + units[unit]
-}
-
-var units = [...]string{"B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB", "ZiB", "YiB"}
+func (b Bytes) human() string { return text.Size(b.float()) }
 
 // Usage is what some inodes take.
 type Usage struct {

@@ -276,8 +276,8 @@ func TestTables(t *testing.T) {
 			}
 		}
 		want := `   ONLINE   OFFLINE      SIZE      INODES  DIR
- 16.0 KiB  8.00 KiB  16.0 KiB           5  "./d\n"
- 16.0 KiB  8.00 KiB  16.0 KiB           6  ./
+  16.0KiB   8.00KiB   16.0KiB           5  "./d\n"
+  16.0KiB   8.00KiB   16.0KiB           6  ./
 `
 		if got := w.print(Options{By: Dir, Depth: 1, Human: true}, "./"); got != want {
 			t.Errorf("got\n%swant\n%s", got, want)
@@ -304,7 +304,7 @@ func TestSumsDoNotWrap(t *testing.T) {
 		if got := w.print(Options{By: Dir, JSON: true, memory: 1}); got != want+"\n" {
 			t.Errorf("got  %swant %s", got, want)
 		}
-		if got := w.print(Options{By: User, Human: true}); !strings.Contains(got, " 40.0 EiB ") {
+		if got := w.print(Options{By: User, Human: true}); !strings.Contains(got, " 40.0EiB ") {
 			t.Error(got)
 		}
 	})

@@ -56,7 +56,7 @@ func TestDryRunsChangeNothing(t *testing.T) {
 		random 5000 junk; A run --now .; random 5000 mine; random 5000 theirs; chown 1000 mine; A run --now .
 		rm junk; setting keep_deleted '"0"'
 		state > ../before
-		says '^would release 2 files, 16.00KB$' A release -n .
+		says '^would release 2 files, 16.0KiB$' A release -n .
 		says '"files":2,"bytes":16384,.*"dry_run":true' A release --dry-run --json .
 		says '^would move 0 files; would delete 2 objects' A repack -n .
 		says '"objects":2,.*"dry_run":true' A repack --dry-run --json .

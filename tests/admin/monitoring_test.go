@@ -104,7 +104,7 @@ func TestMetricsAndTop(t *testing.T) {
 		_ = syscall.Kill(-load.Process.Pid, syscall.SIGKILL)
 		_ = load.Wait()
 	}()
-	AwaitText(t, v.OutputOf("top", "-n1", "-d0.3"), `^read +[1-9][\d.]* +[\d.]+[KM]B +0.00B +\d`)
+	AwaitText(t, v.OutputOf("top", "-n1", "-d0.3"), `^read +[1-9][\d.]* +[\d.]+[KM]iB +0B +\d`)
 	AwaitText(t, v.OutputOf("top", "-n1", "-d0.3", "--by=program", "--json"),
 		`"name":"root/dd","requests_per_sec":[\d.]+,"read_bytes_per_sec":[1-9]`)
 

@@ -164,7 +164,7 @@ func TestArchiverPolicy(t *testing.T) {
 
 		setting by '["user"]'; mkdir q; for i in 1 2 3; do random 100k q/$i; done; chown -R 500 q; A run --once .; A release q
 		scoutfs quota-add -p . -r '1 7701,L,- 2,L,- 0,U,- D 250000 -'
-		soon says 'user 500 +0.00B online of 300.00KB' A status
+		soon says 'user 500 +0B online of 300KiB' A status
 		refuses '1 failure.*user 500 would have more than 250000 bytes online' A stage q`)
 }
 

@@ -21,8 +21,8 @@ func TestPolicyIsTriedAndReleasesByAge(t *testing.T) {
 'copies = [{to = "copy1", keep = "0"}, {to = "copy2"}]'
 		cp $policy ../next; cp ../before $policy; sleep 2
 		A check --policy ../next . > ../sums; lacks old/a cat ../sums; test $(wc -L < ../sums) -le 80
-		for line in ' 3 +72.00MB  release$' ' 3 +72.00MB  expire in copy1' ' 0 .* copy to copy2' \
-			' 3 +72.00MB  7d +rule 1 ' ' 1 +2.00MB  30d +rule 2 ' 'keep_deleted falls from 30d to 7d for rule 1'; do
+		for line in ' 3 +72.0MiB  release$' ' 3 +72.0MiB  expire in copy1' ' 0 .* copy to copy2' \
+			' 3 +72.0MiB  7d +rule 1 ' ' 1 +2.00MiB  30d +rule 2 ' 'keep_deleted falls from 30d to 7d for rule 1'; do
 			says "$line" cat ../sums
 		done
 		says ' 0 .* release$' A check --policy ../next hot; lacks falls A check --summary .

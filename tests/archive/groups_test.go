@@ -24,12 +24,12 @@ func TestArchiveProjectTotal(t *testing.T) {
 		says ' 0 +none +2M +3M +2 ' scoutfs project set lab --total 3M
 		refuses 'quota exceeded' fill b 2; A run --now .; A release lab; refuses 'quota exceeded' fill c 1
 		says '"bytes":0,"limit":0,"total_bytes":3145728,"total_limit":3145728' scoutfs project list --json .
-		A stage lab/a; says ' 2M +none +3M +3M ' scoutfs project show lab
-		rm lab/a; fill d 2; says ' 2M +none +3M +3M ' scoutfs project show lab`)
+		A stage lab/a; says ' 2.00MiB +none +3.00MiB +3.00MiB ' scoutfs project show lab
+		rm lab/a; fill d 2; says ' 2.00MiB +none +3.00MiB +3.00MiB ' scoutfs project show lab`)
 	a.Agent()
 	a.Do(userHelpers + `
 		soon U ls lab/d; refuses 'quota exceeded' U undelete lab/a
-		rm lab/d; soon U undelete lab/a; says ' 0 +none +3M +3M ' scoutfs project show lab`)
+		rm lab/d; soon U undelete lab/a; says ' 0B +none +3.00MiB +3.00MiB ' scoutfs project show lab`)
 }
 
 func TestArchiveUsersCopyNow(t *testing.T) {
