@@ -182,7 +182,7 @@ func (j *Job) set(key, val string) (err error) {
 	case "size":
 		j.Size, err = parseSize(val)
 	case "runtime":
-		j.Runtime, err = parseTime(val)
+		j.Runtime, err = text.ParseSeconds(val)
 	case "rwmixread":
 		err = setNumber(&j.MixRead, val, 0)
 	case "nrfiles":
@@ -200,7 +200,7 @@ func (j *Job) set(key, val string) (err error) {
 	case "verify":
 		j.Verify = val != "0" && val != "null"
 	case "rate":
-		j.Rate, err = parseSize(val)
+		j.Rate, err = text.ParseRate(val)
 	case "rate_iops":
 		err = setNumber(&j.RateIOPS, val, 0)
 	case "direct":
@@ -333,18 +333,6 @@ func parseSize(s string) (int64, error) {
 		return 0, errors.New("not a size")
 	}
 	return int64(n), nil
-}
-
-// parseTime reads a duration: seconds, or with a unit.
-func parseTime(s string) (time.Duration, error) {
-	if n, err := strconv.ParseFloat(s, 64); err == nil && n >= 0 && n*float64(time.Second) < math.MaxInt64 {
-		return time.Duration(n * float64(time.Second)), nil
-	}
-	d, err := time.ParseDuration(s)
-	if err != nil || d < 0 {
-		return 0, errors.New("not a time")
-	}
-	return d, nil
 }
 
 // random reports whether a job on data draws its offsets.

@@ -3,7 +3,6 @@
 package bench
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -32,12 +31,16 @@ const (
 	maxBuffers = 16 << 30 // bytes of one job
 )
 
-func parseJobs(path string, text []byte) (jobs []Job, err error) {
-	text = bytes.TrimPrefix(text, []byte("\xef\xbb\xbf"))
+func parseJobs(path string, content []byte) (jobs []Job, err error) {
+	content, err = text.Decode(content)
+	if err != nil {
+		return nil, fmt.Errorf("bench: %s: %w", path, err)
+	}
 	global, cur := DefaultJob(), (*Job)(nil)
 	global.Engine, global.Buffered, global.Directory, global.ownFiles = "path", true, ".", true
+	global.RW = "read"
 	nr := 0
-	for line := range strings.Lines(string(text)) {
+	for line := range strings.Lines(string(content)) {
 		nr++
 		if comment := strings.IndexAny(line, "#;"); comment >= 0 {
 			line = line[:comment]

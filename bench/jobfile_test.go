@@ -121,3 +121,10 @@ func TestVerify(t *testing.T) {
 		t.Errorf("a damaged file: %v", err)
 	}
 }
+
+func TestJobWithoutRWReadsAsInFio(t *testing.T) {
+	jobs, err := bench.ParseJobFile(writeJobFile(t, "[a]\r\nsize=1.0 MiB\r\nruntime=1d\r\nrate=10MB/s\r\n"))
+	if err != nil || jobs[0].Op != "read" || jobs[0].Runtime.Hours() != 24 || jobs[0].Rate != 10<<20 {
+		t.Errorf("%+v, %v", jobs, err)
+	}
+}

@@ -94,15 +94,15 @@ func (opt *option) shownDefault() string {
 // number has a range, both ends included. Its field is a uint64, an int or a bool.
 type number struct{ min, max uint64 }
 
-// truth maps the words that are accepted for 0 and 1.
-var truth = map[string]string{"no": "0", "off": "0", "false": "0", "yes": "1", "on": "1", "true": "1"}
-
 func (n number) parse(field any, value string) error {
 	if value == "" {
 		return errors.New("needs a number")
 	}
-	if digit, ok := truth[strings.ToLower(value)]; ok && n.max == 1 {
-		value = digit
+	if isOn, ok := text.ParseSwitch(value); ok && n.max == 1 {
+		value = "0"
+		if isOn {
+			value = "1"
+		}
 	}
 	if err := text.CheckOctal(value); err != nil {
 		return err

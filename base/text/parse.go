@@ -9,16 +9,16 @@ import (
 	"math"
 	"math/big"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
-	"time"
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 )
 
-// This file reads numbers, sizes, times and text files as people type and save them.
+// This file reads numbers, sizes, rates and text files as people type and save them.
 
 // leadingZero matches the numbers that differ in octal and in decimal: 010, but not 0 or 07.
 var leadingZero = regexp.MustCompile(`^\s*[+-]?0+([89]\d*|[1-7]\d+)`)
@@ -66,55 +66,103 @@ func ParseNumber(s string) (uint64, error) {
 	return v, nil
 }
 
-var sizeSyntax = regexp.MustCompile(`^\+?(0x[0-9a-f]+|\d+(?:\.\d+)?) ?(?:([kmgtp])i?)?b?$`)
+// ParseSwitch decodes yes, on, true and 1, and their opposites, in upper or lower case.
+func ParseSwitch(s string) (isOn, ok bool) {
+	i := slices.Index([]string{"no", "off", "false", "0", "yes", "on", "true", "1"}, strings.ToLower(s))
+	return i >= 4, i >= 0
+}
 
-// ParseSize decodes a number of bytes such as 4096, 0x1000, 16g, 16GiB or 1.5T. All units are
+// refusal is a complete sentence about a value. It matches its class without naming it, so that the
+// sentence reads well in any other message.
+type refusal struct {
+	sentence string
+	class    error
+}
+
+func (r refusal) Error() string { return r.sentence }
+func (r refusal) Unwrap() error { return r.class }
+
+func refusef(class error, format string, args ...any) error {
+	return refusal{fmt.Sprintf(format, args...), class}
+}
+
+func invalidf(format string, args ...any) error { return refusef(syscall.EINVAL, format, args...) }
+
+var (
+	sizeSyntax  = regexp.MustCompile(`^\+?(0x[0-9a-f]+|\d+(?:\.\d+)?) ?(?:([kmgtpe])i?)?(b|bytes?)?$`)
+	commaSyntax = regexp.MustCompile(`^\s*\d+,\d`)
+)
+
+// ParseSize decodes a number of bytes such as 4096, 0x1000, 16g, "16 GiB" or 1.5T. All units are
 // powers of 1024. A fraction of a byte is dropped. Errors match ERANGE, or EINVAL for a leading
 // zero or a text without digits.
 func ParseSize(s string) (uint64, error) {
 	m := sizeSyntax.FindStringSubmatch(strings.ToLower(strings.TrimSpace(s)))
-	if m == nil || m[2] == "" && strings.Contains(m[1], ".") {
+	if m == nil || m[2]+m[3] == "" && strings.Contains(m[1], ".") {
 		errno := syscall.ERANGE
 		if !strings.ContainsAny(s, "0123456789") {
 			errno = syscall.EINVAL
 		}
-		return 0, fmt.Errorf("'%s' is not a size such as 4096, 16G or 1.5TiB: %w", s, errno)
+		if commaSyntax.MatchString(s) {
+			return 0, refusef(errno, "'%s' has a comma: write a fraction with a point, as in 1.5G, and thousands "+
+				"without a separator", s)
+		}
+		return 0, refusef(errno, "'%s' is not a size such as 4096, 16G or 1.5TiB", s)
 	}
 	if err := CheckOctal(s); err != nil {
 		return 0, err
 	}
 	r, _ := new(big.Rat).SetString(m[1])
-	n := new(big.Int).Lsh(r.Num(), uint(10*strings.Index("-kmgtp", m[2])))
+	n := new(big.Int).Lsh(r.Num(), uint(10*strings.Index("-kmgtpe", m[2])))
 	if !n.Quo(n, r.Denom()).IsUint64() {
 		return 0, fmt.Errorf("'%s' is too large: %w", s, syscall.ERANGE)
 	}
 	return n.Uint64(), nil
 }
 
+// ErrTwoReadings is matched by the error for a value that people mean in two ways. The parser also
+// returns the reading that applies if such a value is already in force.
+var ErrTwoReadings = invalidf("the value has two readings")
+
+func twoReadings(s, first, second, writeFirst, writeSecond string) error {
+	return refusef(ErrTwoReadings, "'%s' can mean %s or %s: write %s or %s", s, first, second, writeFirst, writeSecond)
+}
+
 var (
-	durationSyntax = regexp.MustCompile(`^(\d+(?:\.\d+)?) ?([a-z]+?)s?$`)
-	durationUnits  = map[string]time.Duration{
-		"s": time.Second, "sec": time.Second, "second": time.Second, "min": time.Minute, "minute": time.Minute,
-		"h": time.Hour, "hour": time.Hour, "d": day, "day": day, "w": 7 * day, "week": 7 * day, "y": 365 * day,
-		"year": 365 * day,
-	}
+	perSecond = regexp.MustCompile(`(?i) ?(/s|/sec|ps)$`)
+	bitSyntax = regexp.MustCompile(`^(\d+(?:\.\d+)?) ?((?i)[kmgt])(i?)((?i:bits?)|b)$`)
 )
 
-const day = 24 * time.Hour
-
-// ParseDuration decodes a time such as 90s, 1h30m, 30d or "2 weeks". Errors match EINVAL.
-func ParseDuration(s string) (time.Duration, error) {
+// ParseRate decodes bytes a second: a size, which /s may follow, or the speed of a link, such as
+// 100Mbit or 1Gbps, in powers of 1000. It returns 0 for "off". For 100Mb it returns the reading in
+// bytes, and [ErrTwoReadings].
+func ParseRate(s string) (int64, error) {
 	text := strings.TrimSpace(s)
-	if d, err := time.ParseDuration(text); err == nil && d >= 0 {
-		return d, nil
+	if slices.Contains([]string{"off", "none", "unlimited"}, strings.ToLower(text)) {
+		return 0, nil
 	}
-	if m := durationSyntax.FindStringSubmatch(strings.ToLower(text)); m != nil {
-		n, _ := strconv.ParseFloat(m[1], 64)
-		if unit := float64(durationUnits[m[2]]); unit > 0 && n*unit < math.MaxInt64 {
-			return time.Duration(n * unit), nil
-		}
+	size := perSecond.ReplaceAllString(text, "")
+	bits := bitSyntax.FindStringSubmatch(size)
+	if bits != nil {
+		size = bits[1] + bits[2]
 	}
-	return 0, fmt.Errorf("'%s' is not a time such as 90s, 10m, 2h or 30d: %w", s, Explained(syscall.EINVAL))
+	n, err := ParseSize(size)
+	rate := int64(min(n, math.MaxInt64))
+	switch {
+	case err != nil && (commaSyntax.MatchString(s) || sizeSyntax.MatchString(strings.ToLower(size))):
+		return 0, err
+	case err != nil:
+		return 0, invalidf("'%s' is not a rate such as 50M, 10MiB/s, 100Mbit or off", s)
+	case bits == nil:
+		return rate, nil
+	case bits[4] == "b" && !strings.HasSuffix(text, "ps"):
+		return rate, twoReadings(s, "bytes", "bits", size+"iB", size+"bit")
+	case bits[3] != "":
+		return rate / 8, nil
+	}
+	number, _ := strconv.ParseFloat(bits[1], 64)
+	power := strings.Index("-kmgt", strings.ToLower(bits[2]))
+	return int64(min(number*math.Pow10(3*power)/8, 1<<62)), nil
 }
 
 // Decode returns a text file without a byte order mark and with newlines instead of CRLF.

@@ -3,7 +3,9 @@
 package text
 
 import (
+	"errors"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -12,6 +14,7 @@ func TestSize(t *testing.T) {
 	for s, want := range map[string]uint64{
 		"0": 0, "00": 0, "07": 7, "0x1b": 27, "0x10M": 16 << 20, "+5": 5, "0.010k": 10, "16g": 16 << 30,
 		"16GiB": 16 << 30, " 16 GB": 16 << 30, "1.5T": 3 << 39, "7B": 7, "0.1k": 102,
+		"575.1 KiB": 588902, "3 B": 3, "2.00B": 2, "12 bytes": 12, "1.0 EiB": 1 << 60, "0x1e": 30,
 	} {
 		if got, err := ParseSize(s); got != want || err != nil {
 			t.Errorf("%q is %d, %v; want %d", s, got, err, want)
@@ -44,13 +47,16 @@ func TestNumber(t *testing.T) {
 func TestDuration(t *testing.T) {
 	for s, want := range map[string]time.Duration{
 		"0": 0, "1h30m": 90 * time.Minute, "30D": 30 * day, "2 weeks": 14 * day, "5 s": 5 * time.Second,
-		"5ms": 5 * time.Millisecond,
+		"5ms": 5 * time.Millisecond, "6 months": 180 * day, "12mo": 365 * day, "1d12h": 36 * time.Hour,
+		"1 year, 6 months": 545 * day, "2m05s": 125 * time.Second, "1 h 30 m": 90 * time.Minute, "1.5µs": 1500,
+		"10 mins": 10 * time.Minute, "2 hrs": 2 * time.Hour,
 	} {
 		if got, err := ParseDuration(s); got != want || err != nil {
 			t.Errorf("%q is %v, %v; want %v", s, got, err, want)
 		}
 	}
-	for _, s := range []string{"", "30", "-1h", "6M", "1 month", "1000y"} { // 6M may mean months
+	for _, s := range []string{"", "30", "-1h", "6M",
+		"1y6m", "6m2d", "1d 1d", "1d 5", "5 ms", "1000y"} {
 		if got, err := ParseDuration(s); err == nil {
 			t.Errorf("%q is %v", s, got)
 		}
@@ -65,6 +71,43 @@ func TestText(t *testing.T) {
 		got, err := Decode([]byte(in))
 		if string(got) != want || (err == ErrOnlyCR) != (in == "a\rb") {
 			t.Errorf("%q is %q, %v, want %q", in, got, err, want)
+		}
+	}
+}
+
+func TestRate(t *testing.T) {
+	for s, want := range map[string]int64{
+		"0": 0, "Off": 0, "4096": 4096, "10m": 10 << 20, "10MB/s": 10 << 20, "10.0 MiB/s": 10 << 20, "3 B/s": 3,
+		"10MBps": 10 << 20, "100Mbit": 12_500_000, "1 Gbit/s": 125_000_000, "100mbps": 12_500_000, "8Mibit": 1 << 20,
+	} {
+		if got, err := ParseRate(s); got != want || err != nil {
+			t.Errorf("%q is %d, %v; want %d", s, got, err, want)
+		}
+	}
+	for s, want := range map[string]string{
+		"": "not a rate", "/s": "not a rate", "10M/h": "not a rate", "-1M": "not a rate", "1,5G": "has a comma",
+		"010M": "leading zero", "100Mb": "bytes or bits: write 100MiB or 100Mbit", "1 gb/s": "bytes or bits",
+	} {
+		if got, err := ParseRate(s); err == nil || !strings.Contains(OfError(err), want) ||
+			strings.Contains(err.Error(), "out of range") {
+			t.Errorf("%q is %d, %v; want %q", s, got, err, want)
+		}
+	}
+}
+
+func TestLongDuration(t *testing.T) {
+	for s, want := range map[string]time.Duration{
+		"6min": 6 * time.Minute, "6m0s": 6 * time.Minute, "0m": 0, "6d": 6 * day,
+	} {
+		if got, err := ParseLongDuration(s); got != want || err != nil {
+			t.Errorf("%q is %v, %v; want %v", s, got, err, want)
+		}
+	}
+	for _, s := range []string{"6m", "6M", " 6 m"} {
+		got, err := ParseLongDuration(s)
+		if got != 180*day || !errors.Is(err, ErrTwoReadings) || !errors.Is(err, syscall.EINVAL) ||
+			!strings.HasSuffix(err.Error(), "can mean minutes or months: write 6min or 180d") {
+			t.Errorf("%q is %v, %v", s, got, err)
 		}
 	}
 }

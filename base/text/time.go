@@ -3,17 +3,16 @@
 package text
 
 import (
-	"fmt"
+	"errors"
 	"regexp"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 )
 
 var (
 	epochSyntax  = regexp.MustCompile(`^(?:@(\d{1,11})|(\d{9,11}))(?:\.(\d{1,9}))?$`)
-	monthsSyntax = regexp.MustCompile(`^(\d{1,3}) ?months?(?: ago)?$`)
+	monthsSyntax = regexp.MustCompile(`^(\d{1,3}) ?(?:mo|months?)(?: ago)?$`)
 )
 
 // ParseEnd is [ParseMoment] for the end of a period. A day or a month belongs to the period, so it
@@ -34,7 +33,8 @@ func parseDays(text string, now time.Time) (start, end time.Time, ok bool) {
 		}
 		return at
 	}
-	if t, err := time.Parse(time.DateOnly, text); err == nil && t.Unix() >= 0 {
+	var dates DateParser
+	if t, err := dates.Parse(text, time.UTC); err == nil && dates.isDay() && t.Unix() >= 0 {
 		return midnight(t, 0, 0), midnight(t, 0, 1), true
 	}
 	if t, err := time.Parse("2006-01", text); err == nil && t.Unix() >= 0 {
@@ -87,21 +87,9 @@ func ParseMoment(s string, now time.Time) (time.Time, error) {
 	if colon := strings.IndexByte(text, ':'); colon == 1 || colon == 2 {
 		text = now.Format(time.DateOnly) + " " + text
 	}
-	layouts := []string{time.DateOnly}
-	for _, clock := range []string{"T15:04", "T15:04:05", " 15:04", " 15:04:05"} {
-		for _, zone := range []string{"", "Z07:00", "Z0700", " Z07:00", " Z0700"} {
-			layouts = append(layouts, time.DateOnly+clock+zone)
-		}
+	t, err := new(DateParser).Parse(text, now.Location())
+	if errors.Is(err, ErrTwoReadings) || err == nil && t.Unix() >= 0 {
+		return t, err
 	}
-	if rest, ok := strings.CutSuffix(text, " UTC"); ok {
-		text = rest + "Z"
-	}
-	for _, layout := range layouts {
-		if t, err := time.ParseInLocation(layout, text, now.Location()); err == nil && t.Unix() >= 0 {
-			return t, nil
-		}
-	}
-	return time.Time{},
-		fmt.Errorf("'%s' is not a time such as '2026-03-01 14:30', 2026-03-01T14:30:00Z or '2h ago': %w",
-			s, Explained(syscall.EINVAL))
+	return time.Time{}, notMoment(s)
 }

@@ -42,12 +42,39 @@ func Size(what, s string) (uint64, error) {
 	return v, nil
 }
 
-// RefuseOctal makes the integer options of pflag refuse 010, which they would read as eight.
-func RefuseOctal(f *pflag.Flag) {
+// UseOurParsers makes the integer options of pflag refuse 010, which they would read as eight, and
+// lets its options for times take all our forms.
+func UseOurParsers(f *pflag.Flag) {
 	switch f.Value.Type() {
 	case "int", "int32", "int64", "uint", "uint16", "uint32", "uint64":
 		f.Value = notOctal{f.Value}
+	case "duration":
+		f.Value = duration{f.Value}
+	case "float64":
+		if strings.Contains(f.Usage, "`SECONDS`") {
+			f.Value = seconds{f.Value}
+		}
 	}
+}
+
+type duration struct{ pflag.Value }
+
+// Set implements [pflag.Value].
+func (v duration) Set(s string) error {
+	if d, err := text.ParseDuration(s); err == nil {
+		s = d.String()
+	}
+	return v.Value.Set(s)
+}
+
+type seconds struct{ pflag.Value }
+
+// Set implements [pflag.Value].
+func (v seconds) Set(s string) error {
+	if d, err := text.ParseSeconds(s); err == nil {
+		s = fmt.Sprint(d.Seconds())
+	}
+	return v.Value.Set(s)
 }
 
 type notOctal struct{ pflag.Value }

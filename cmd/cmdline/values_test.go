@@ -7,6 +7,8 @@ import (
 	"math"
 	"syscall"
 	"testing"
+
+	"github.com/spf13/pflag"
 )
 
 func TestNumbers(t *testing.T) {
@@ -34,7 +36,7 @@ func TestNumbers(t *testing.T) {
 		}
 	}
 	for s, want := range map[string]syscall.Errno{
-		"010G": syscall.EINVAL, "1E": syscall.ERANGE, "16384P": syscall.ERANGE, "-5": syscall.ERANGE,
+		"010G": syscall.EINVAL, "1Z": syscall.ERANGE, "16384P": syscall.ERANGE, "-5": syscall.ERANGE,
 		"K": syscall.EINVAL,
 	} {
 		if got, err := Size("n", s); !errors.Is(err, want) {
@@ -45,5 +47,16 @@ func TestNumbers(t *testing.T) {
 		if got, err := Signed("n", s); err != nil || got != want {
 			t.Errorf("%q: %d %v", s, got, err)
 		}
+	}
+}
+
+func TestOptionsForTimesTakeOurForms(t *testing.T) {
+	f := pflag.NewFlagSet("", pflag.ContinueOnError)
+	timeout := f.Duration("timeout", 0, "")
+	delay := f.Float64("delay", 0, "wait `SECONDS`")
+	f.VisitAll(UseOurParsers)
+	err := f.Parse([]string{"--timeout=1 day", "--delay=500ms"})
+	if err != nil || timeout.Hours() != 24 || *delay != 0.5 {
+		t.Errorf("%v and %v, %v", *timeout, *delay, err)
 	}
 }

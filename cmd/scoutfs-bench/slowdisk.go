@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/bench/measure"
+	"scoutfs/cmd/cmdline"
 )
 
 func newSlowdiskCommand() *cobra.Command {
@@ -26,5 +27,6 @@ func newSlowdiskCommand() *cobra.Command {
 		},
 	}
 	c.Flags().DurationVar(&delay, "delay", 200*time.Microsecond, "of each read, write and flush")
+	cmdline.UseOurParsers(c.Flags().Lookup("delay"))
 	return c
 }

@@ -462,12 +462,12 @@ that are damaged or missing.`,
 	age := c.Flags().String("older-than", "0", "leave out copies that were verified within `TIME`")
 	only := addDestinationOption(c)
 	c.RunE = onArchive(func(a *archiveCall) error {
-		n, err := text.ParseSize(*rate)
-		d, ageErr := text.ParseDuration(*age)
+		n, err := text.ParseRate(*rate)
+		d, ageErr := text.ParseLongDuration(*age)
 		if err = cmp.Or(err, ageErr); err != nil {
 			return usagef("%v", err)
 		}
-		o := archive.TaskOptions{Paths: a.paths(), Rate: int64(min(n, math.MaxInt64)), OlderThan: d}
+		o := archive.TaskOptions{Paths: a.paths(), Rate: n, OlderThan: d}
 		o.Destinations = *only
 		return a.reportCopies("verified copies of FILES, BYTES, in OBJECTS")(a.Task(a.ctx, "verify", o))
 	})

@@ -4,6 +4,7 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -58,6 +59,9 @@ func (a *archiveCall) hold(until, reason string) error {
 	if a.c.Flags().Changed("until") {
 		var err error
 		end, err = text.ParseEnd(until, time.Now())
+		if errors.Is(err, text.ErrTwoReadings) {
+			return usagef("--until %v", err)
+		}
 		if err != nil {
 			return usagef("option '--until' takes a date such as 2030-12-31")
 		}

@@ -3,8 +3,6 @@
 package main
 
 import (
-	"math"
-
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive"
@@ -32,11 +30,11 @@ Unless check_reads is off, a scrub also gives read checksums to files that lack 
 	rate := c.Flags().String("rate", "0", "read `SIZE` bytes per second, instead of the policy's rate")
 	afterLoss := c.Flags().Bool("after-loss", false, "name the files that cannot be checked, and mark them as damaged")
 	c.RunE = onArchive(func(a *archiveCall) error {
-		n, err := text.ParseSize(*rate)
+		n, err := text.ParseRate(*rate)
 		if err != nil {
 			return usagef("%v", err)
 		}
-		o := archive.TaskOptions{Paths: a.paths(), Rate: int64(min(n, math.MaxInt64)), AfterLoss: *afterLoss}
+		o := archive.TaskOptions{Paths: a.paths(), Rate: n, AfterLoss: *afterLoss}
 		r, err := a.Task(a.ctx, "scrub", o)
 		return a.report("compared FILES, BYTES; healed "+plural(r.Objects, "file"))(r, err)
 	})

@@ -88,7 +88,7 @@ func TestArgumentErrors(t *testing.T) {
 			"option '--cache-size' cannot be '-1': write a number of MiB, or a size from 1M on, such as 16G"},
 		{[]string{"watch", "--interval=5"},
 			"option '--interval' cannot be '5': write a time such as 500ms, 90s or 10m"},
-		{[]string{"top", "-d", "2s"}, "option '--delay' cannot be '2s': write a number such as 2 or 0.5"},
+		{[]string{"top", "-d", "2x"}, "option '--delay' cannot be '2x': write a number such as 2 or 0.5"},
 		{[]string{"top", "-n", "-1"},
 			"option '--iterations' cannot be '-1': write a whole number from 0 on, such as 12"},
 		{[]string{"ino-path", "0"}, "must provide an inode number that is not 0"},

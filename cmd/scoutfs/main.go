@@ -30,6 +30,8 @@ import (
 func init() { runtime.LockOSThread() } // main stays on the first thread
 
 func main() {
+	var zoneErr error
+	time.Local, zoneErr = text.LocalZone(os.Getenv("TZ"), time.Local)
 	program := daemon.ThisProgram()
 	isArchiveHelper := filepath.Base(os.Args[0]) == archiveHelper
 	args, isHelper := os.Args[1:], daemon.IsMountHelper(os.Args[0]) || isArchiveHelper
@@ -52,6 +54,9 @@ func main() {
 	isProgram = true
 	if process.IsChild() {
 		os.Exit(process.AnswerParent(func(stdout, stderr io.Writer) int { return run(args, stdout, stderr) }))
+	}
+	if zoneErr != nil {
+		fmt.Fprintln(os.Stderr, "scoutfs: warning:", zoneErr)
 	}
 	program.Main(func() int {
 		if isHelper {

@@ -107,7 +107,7 @@ func prepare(c *cobra.Command) {
 	f := c.Flags()
 	f.BoolP("help", "?", false, "give this help list")
 	f.Bool("usage", false, "give a short usage message")
-	f.VisitAll(cmdline.RefuseOctal)
+	f.VisitAll(cmdline.UseOurParsers)
 	f.SetNormalizeFunc(cmdline.Abbreviations(f))
 	c.DisableFlagsInUseLine = true
 	args := c.Args

@@ -12,7 +12,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -102,8 +101,8 @@ func parseConfig(fields []string) (*configuration, error) {
 		return nil, errors.New("it ends the shell")
 	}
 	delay, run, rest := cmp.Or(fields[0], DefaultDelay), fields[1], fields[2:]
-	seconds, err := strconv.ParseFloat(delay, 64)
-	if err != nil || !(seconds >= 0.01 && seconds <= 3600) {
+	interval, err := text.ParseSeconds(delay)
+	if err != nil || interval < 10*time.Millisecond || interval > time.Hour {
 		return nil, fmt.Errorf("SCOUTFS_FENCED_DELAY is %q, not a number of seconds from 0.01 to 3600", delay)
 	}
 	if run == "" {
@@ -113,7 +112,7 @@ func parseConfig(fields []string) (*configuration, error) {
 	if err != nil {
 		return nil, fmt.Errorf("SCOUTFS_FENCED_RUN: %w", err)
 	}
-	c := &configuration{delay: time.Duration(seconds * float64(time.Second)), run: []string{agent}}
+	c := &configuration{delay: interval, run: []string{agent}}
 	for i, arg := range rest {
 		if arg == "" {
 			c.env = rest[i+1:]
@@ -154,6 +153,7 @@ func (c *configuration) runAgent(ctx context.Context, r request, runDir string, 
 		return nil
 	}
 	if err := process.Unprotected(cmd.Start); err != nil {
+		err = process.ExplainStart(cmd, err)
 		return fmt.Errorf("%s: %w", c.run[0], cmp.Or(context.Cause(ctx), err))
 	}
 	if err := cmd.Wait(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {

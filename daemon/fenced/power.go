@@ -20,6 +20,7 @@ import (
 
 	"scoutfs/base/text"
 	"scoutfs/fence/proof"
+	"scoutfs/host/process"
 )
 
 // Limits for one run of an agent.
@@ -185,7 +186,7 @@ func (p powerControl) run(
 	cmd.Stdout = &output
 	cmd.Stderr = &output
 	cmd.WaitDelay = time.Second
-	err = cmd.Run()
+	err = process.ExplainStart(cmd, cmd.Run())
 	if state := cmd.ProcessState; state != nil && state.Sys().(syscall.WaitStatus).Exited() {
 		return state.ExitCode(), output.b.String(), nil
 	}

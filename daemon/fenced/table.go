@@ -186,6 +186,7 @@ func (s *powerSwitch) set(word string) (err error) {
 	if !ok || !optionName.MatchString(name) {
 		return errors.New("is not NAME=VALUE: write a flag like lanplus=1, and put a value with spaces into quotes")
 	}
+	isOn, isSwitch := text.ParseSwitch(value)
 	switch name = strings.ReplaceAll(name, "-", "_"); name {
 	case "action", "option":
 		return errors.New("sets the action, which the fence agent chooses: remove it")
@@ -194,13 +195,18 @@ func (s *powerSwitch) set(word string) (err error) {
 			return errors.New("must be level= and a number from 1 to 9")
 		}
 	case "power_on":
-		s.PowerOn = value == "yes" || value == "1"
-		if !s.PowerOn && value != "no" && value != "0" {
+		s.PowerOn = isOn
+		if !isSwitch {
 			return errors.New("must be power_on=yes or power_on=no")
 		}
 	case "ssh":
 		if s.SSH = strings.Trim(value, "[]"); s.SSH == "" || s.SSH[0] == '-' || strings.ContainsAny(value, " \t") {
 			return errors.New("must be ssh= and a host, or ssh=no")
+		}
+		if isOn {
+			s.SSH = ""
+		} else if isSwitch {
+			s.SSH = noSSH
 		}
 	default:
 		s.options = append(s.options, option{name, value})

@@ -246,3 +246,14 @@ func TestLevelsHaveTimeForClouds(t *testing.T) {
 		t.Errorf("each of two levels gets %v of %v", limit, agentLimit)
 	}
 }
+
+func TestWordsForYesAndNoAreNoHosts(t *testing.T) {
+	for value, want := range map[string]string{
+		"No": noSSH, "off": noSSH, "false": noSSH, "0": noSSH, "yes": "", "n1": "n1",
+	} {
+		var s powerSwitch
+		if err := s.set("ssh=" + value); err != nil || s.SSH != want {
+			t.Errorf("ssh=%s gives %q, %v", value, s.SSH, err)
+		}
+	}
+}

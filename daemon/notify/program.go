@@ -15,8 +15,8 @@ import (
 	"syscall"
 	"time"
 
-	"scoutfs/base/text"
 	"scoutfs/host/hostdir"
+	"scoutfs/host/process"
 )
 
 // programLimit is how long the site's program, or a check of the health, may take.
@@ -53,10 +53,7 @@ func (p Program) Send(ctx context.Context, m Message) error {
 	if err == nil || errors.Is(err, exec.ErrWaitDelay) {
 		return nil
 	}
-	if errors.Is(err, fs.ErrNotExist) && p.Check() == nil {
-		return fmt.Errorf("%s names a missing program in its first line: correct that, or save the script with "+
-			"LF instead of CRLF: %w", p, text.Explained(syscall.ENOENT))
-	}
+	err = process.ExplainStart(cmd, err)
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}

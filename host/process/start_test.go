@@ -3,6 +3,7 @@
 package process
 
 import (
+	"os"
 	"os/exec"
 	"strings"
 	"testing"
@@ -57,4 +58,20 @@ func TestChildrenHaveNormalPolicy(t *testing.T) {
 func mayLeaveIdlePolicy() bool {
 	head, sets := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, [2]unix.CapUserData{}
 	return unix.Capget(&head, &sets[0]) == nil && sets[0].Effective&(1<<unix.CAP_SYS_NICE) != 0
+}
+
+func TestScriptThatCannotStartIsExplained(t *testing.T) {
+	dir := t.TempDir()
+	for name, script := range map[string]string{"crlf": "#!/bin/sh\r\n", "mark": "\ufeff#!/bin/sh\n", "missing": ""} {
+		if script != "" {
+			if err := os.WriteFile(dir+"/"+name, []byte(script), 0o700); err != nil {
+				t.Fatal(err)
+			}
+		}
+		cmd := exec.Command(dir + "/" + name)
+		err := ExplainStart(cmd, cmd.Run())
+		if err == nil || strings.Contains(err.Error(), "CRLF") != (script != "") {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
 }

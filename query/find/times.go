@@ -107,27 +107,22 @@ func (p *parser) reference(letter byte, arg string) (stamp, error) {
 }
 
 // parseDate reads the common forms of the dates of date(1).
-func parseDate(text string, now time.Time) (time.Time, error) {
-	if back, ok := map[string]int{"now": 0, "today": 0, "yesterday": 1}[text]; ok {
+func parseDate(arg string, now time.Time) (time.Time, error) {
+	if back, ok := map[string]int{"now": 0, "today": 0, "yesterday": 1}[arg]; ok {
 		return now.AddDate(0, 0, -back), nil
 	}
-	if span, ok := strings.CutSuffix(text, " ago"); ok {
+	if span, ok := strings.CutSuffix(arg, " ago"); ok {
 		if t, ok := ago(span, now); ok {
 			return t, nil
 		}
 	}
-	if seconds, ok := strings.CutPrefix(text, "@"); ok {
+	if seconds, ok := strings.CutPrefix(arg, "@"); ok {
 		if d, err := time.ParseDuration(seconds + "s"); err == nil && strings.Trim(seconds, "-.0123456789") == "" {
 			return time.Unix(0, 0).Add(d), nil
 		}
 	}
-	for _, clock := range []string{"", " 15:04", " 15:04:05", "T15:04", "T15:04:05"} {
-		for _, zone := range []string{"", "Z07:00", " Z07:00", "Z0700", " Z0700"} {
-			plain := strings.Replace(text, " UTC", "Z", 1)
-			if t, err := time.ParseInLocation("2006-1-2"+clock+zone, plain, now.Location()); err == nil {
-				return t, nil
-			}
-		}
+	if t, err := new(text.DateParser).Parse(arg, now.Location()); err == nil || errors.Is(err, text.ErrTwoReadings) {
+		return t, err
 	}
 	return now, errors.New("it must be a date such as 2026-01-31, '2026-01-31 14:30', @1769869800 or '3 days ago'")
 }

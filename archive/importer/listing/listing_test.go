@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"slices"
@@ -213,4 +214,22 @@ func TestUnreadableListNamesTheCause(t *testing.T) {
 	shell(t, dir, "touch k")
 	f := list(t, Request{Address: dir, List: strings.NewReader("path,size\na\"b,0\n")})
 	f.expectFailures(t, "line 2: its quotes")
+}
+
+func TestEndlessLineIsRefused(t *testing.T) {
+	zeros, err := os.Open("/dev/zero")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer zeros.Close()
+	for start, want := range map[string]string{"": "line 1 is larger", "path,size\na,1\n": "line 3 is larger"} {
+		rows := newRowReader(io.MultiReader(strings.NewReader(start), zeros), func(string) {})
+		err := rows.start()
+		if err == nil {
+			err = rows.each(func(int, row, error) error { return nil })
+		}
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q gives %v, want %q", start, err, want)
+		}
+	}
 }

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/text/transform"
 
 	"scoutfs/archive/env"
+	"scoutfs/base/text"
 )
 
 const (
@@ -93,8 +94,11 @@ func (r *rowReader) has(i int) bool {
 	for len(r.ahead) <= i && r.err == nil {
 		b, err := r.in.ReadSlice('\n')
 		line := string(b)
-		for err == bufio.ErrBufferFull {
+		for length := maxLine; err == bufio.ErrBufferFull; length += maxLine {
 			_, err = r.in.ReadSlice('\n')
+			if length >= text.MaxList {
+				err = fmt.Errorf("line %d is %w", r.nr+len(r.ahead), text.TooLargeError(text.MaxList))
+			}
 		}
 		r.err = err
 		if err == nil || err == io.EOF && line != "" {
