@@ -162,7 +162,7 @@ func TestDryRepackKeepsThePredecessor(t *testing.T) {
 
 func TestDryRepackOfExpiredCopies(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
-		w.SetCopies(`{ to = "copy1", keep = "1m" }, { to = "copy2" }`)
+		w.SetCopies(`{ to = "copy1", keep = "1min" }, { to = "copy2" }`)
 		w.KeepDeletedFor("0")
 		w.ArchiveAlone("old", 5000)
 		time.Sleep(time.Minute)

@@ -4,11 +4,14 @@ package archive_test
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	. "scoutfs/archive"
 	"scoutfs/archive/destination"
+	"scoutfs/archive/policy"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/testenv"
 )
@@ -66,7 +69,7 @@ func TestPauseStopsCopiesButNoRecall(t *testing.T) {
 func TestPausedDestinationGetsItsDumpAfterwards(t *testing.T) {
 	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
-		w.EditPolicy(`dump_every = "1d"`, `dump_every = "2m"`)
+		w.EditPolicy(`dump_every = "1d"`, `dump_every = "2min"`)
 		w.Run(RunNow, pause(Pause{Destination: "copy2"}))
 		expectDumps := func(first, second int) {
 			t.Helper()
@@ -115,5 +118,53 @@ func TestTimetableChangesTheRate(t *testing.T) {
 		if took := time.Since(began); took < time.Minute || took > 3*time.Minute { // it would be 17 minutes
 			t.Errorf("the copy took %v of fake time", took)
 		}
+	})
+}
+
+func TestTimetablePausesTheCopies(t *testing.T) {
+	Simulate(t, func(t *testing.T, w *World) {
+		clock := func(d time.Duration) string { return time.Now().Add(d).Local().Format("15:04") }
+		w.CopyAtOnce()
+		setLimits(w, `copy1 = { write = "`+clock(0)+`,pause `+clock(2*time.Minute)+`,off" }`)
+		w.Write("f", Contents("f", 1000))
+		w.StartAgent()
+		w.Await("the second copy", 30*time.Second, func() bool { return w.GoodCopies("f") == "copy2" })
+		w.Run(resume(""))
+		time.Sleep(20 * time.Second)
+		_, notices, err := FaultsIn(t.Context(), w.Process().Env)
+		if w.GoodCopies("f") != "copy2" || len(notices) > 0 || err != nil {
+			t.Fatalf("the copies are %q, and health has %v, %v", w.GoodCopies("f"), notices, err)
+		}
+		expectTransfer(w.Node, "copy   the end of the pause")
+		w.Await("the first copy", 3*time.Minute, func() bool { return w.Ls("f").State == Releasable.String() })
+	})
+}
+
+func TestValueWithTwoReadingsStaysOnlyIfInForce(t *testing.T) {
+	Simulate(t, func(t *testing.T, w *World) {
+		expect := func(message string, high float64) {
+			t.Helper()
+			faults, _, err := FaultsIn(t.Context(), w.Process().Env)
+			if !slices.ContainsFunc(faults, func(f Fault) bool {
+				return strings.Contains(f.Message, message) && strings.Contains(f.Detail, "minutes or months")
+			}) {
+				t.Errorf("health has %v, %v, want %q", faults, err, message)
+			}
+			w.Run(func(_ context.Context, a *Archive) (Report, error) {
+				if got := a.Dir.Policy().Release.High; got != high {
+					t.Errorf("high is %v, want %v", got, high)
+				}
+				return Report{}, nil
+			})
+		}
+		const log = "[log]\nkeep = '6m'\n"
+		w.EditPolicy("[destinations]", log+"[destinations]", "high = 85", "high = 86")
+		expect("the last good one is in force", 85)
+		w.Run(func(_ context.Context, a *Archive) (Report, error) { // as release 0.7 has accepted it
+			p, _ := policy.Parse([]byte(a.Dir.Policy().Text + log))
+			return Report{}, a.Dir.ReplacePolicy(p)
+		})
+		w.EditPolicy("high = 85", "high = 87")
+		expect("two readings", 87)
 	})
 }

@@ -102,7 +102,8 @@ func (s *archiveXattrs) note(c *volume.Caller, dir format.Ino, name string) ([]b
 	return nil, err
 }
 
-// readPolicy returns nil if the file is missing or faulty.
+// readPolicy returns nil if the file is missing or faulty. A file with an unclear value counts only
+// once the archiver has stored it as the last good policy.
 func (s *archiveXattrs) readPolicy(c *volume.Caller, file *volume.Attr, owners policy.OwnerIDs) *policy.Policy {
 	if file.Mode&syscall.S_IFMT != syscall.S_IFREG {
 		return nil
@@ -113,7 +114,7 @@ func (s *archiveXattrs) readPolicy(c *volume.Caller, file *volume.Attr, owners p
 		return nil
 	}
 	p, err := policy.Parse(text[:n])
-	if err != nil || p.UseOwners(owners) != nil {
+	if err != nil || p.Unclear() != nil || p.UseOwners(owners) != nil {
 		return nil
 	}
 	return p

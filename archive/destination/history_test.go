@@ -58,7 +58,7 @@ func TestAbandonedFilesStayForKeepDeleted(t *testing.T) {
 	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		h, _ := w.RollBack(true)
-		h.KeepDeletedFor("10m")
+		h.KeepDeletedFor("10min")
 		time.Sleep(11 * time.Minute) // the time counts from the take-over
 		h.Run(TakingOver(true))
 		time.Sleep(9 * time.Minute)

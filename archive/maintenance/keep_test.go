@@ -189,9 +189,9 @@ func TestOldVersionsAreKeptAfterRestore(t *testing.T) {
 // Each group's files go after their own time, although they were written together.
 func TestKeepDeletedByRule(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
-		w.KeepDeletedFor("3m")
-		addKeepRule(w, "short", "1m")
-		addKeepRule(w, "long", "6m")
+		w.KeepDeletedFor("3min")
+		addKeepRule(w, "short", "1min")
+		addKeepRule(w, "long", "6min")
 		minutes := map[string]int{"short": 1, "usual": 3, "long": 6}
 		for dir := range minutes {
 			w.WriteText(dir+"/f", "the data of "+dir)

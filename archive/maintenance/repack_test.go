@@ -115,7 +115,7 @@ func TestScheduleSurvivesARunInTheFuture(t *testing.T) {
 
 func TestRepackKeepsDumpsOfTheFirstRelease(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
-		w.KeepDeletedFor("1m")
+		w.KeepDeletedFor("1min")
 		early := w.ArchiveAlone("early", 1000)
 		named := w.ArchiveAlone("named", 1000)
 		w.Remove("early")
@@ -145,7 +145,7 @@ func TestRepackKeepsDumpsOfTheFirstRelease(t *testing.T) {
 }
 
 func TestRepackOfAFullDestination(t *testing.T) {
-	for _, keep := range Cases([]string{"0", "1m"}) {
+	for _, keep := range Cases([]string{"0", "1min"}) {
 		for _, hasDump := range []bool{false, true} {
 			t.Run(fmt.Sprint(keep, " ", hasDump), func(t *testing.T) {
 				Simulate(t, func(t *testing.T, w *World) {

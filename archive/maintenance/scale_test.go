@@ -38,7 +38,7 @@ type manyObjects struct {
 
 func newManyObjects(t *testing.T, w *World, n, memory int) *manyObjects {
 	m := &manyObjects{w, &invention{unused: 10, dir: t.TempDir(), sample: func() {}}, memory}
-	w.KeepDeletedFor("1m")
+	w.KeepDeletedFor("1min")
 	w.EditPolicy(`# verify_rate = "20M"`, `verify_rate = "0"`)
 	w.WriteText("f", "data")
 	w.Run(BackUpOnly, func(_ context.Context, a *Archive) (Report, error) {

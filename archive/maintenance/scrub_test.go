@@ -216,7 +216,7 @@ func TestScrubResumes(t *testing.T) {
 		for _, name := range []string{"a", "b", "c"} {
 			w.Write(name, Contents(name, 600_000))
 		}
-		w.EditPolicy(`# scrub_rate = "20M"`, `scrub_rate = "2K"`, `# scrub_every = "180d"`, `scrub_every = "1m"`)
+		w.EditPolicy(`# scrub_rate = "20M"`, `scrub_rate = "2K"`, `# scrub_every = "180d"`, `scrub_every = "1min"`)
 		w.Run(RunNow)
 		time.Sleep(time.Minute)
 		a, c := w.Stat("a").Ino, w.Stat("c").Ino

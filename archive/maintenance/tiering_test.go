@@ -44,7 +44,7 @@ func expectCopiesIn(h *Node, name, want string) {
 func TestCopyExpires(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
 		w.Store2.Set(ColdBucket)
-		w.SetCopies(`{ to = "copy1", keep = "1m" }, { to = "copy2" }`)
+		w.SetCopies(`{ to = "copy1", keep = "1min" }, { to = "copy2" }`)
 		w.KeepDeletedFor("0")
 		old := w.ArchiveAlone("old", 5000)
 		w.Run(Release("old"))

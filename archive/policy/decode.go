@@ -44,20 +44,20 @@ type document struct {
 		CheckReads bool `toml:"check_reads"`
 	}
 	Maintenance struct {
-		KeepDeleted keepTime `toml:"keep_deleted"`
-		DumpEvery   Duration `toml:"dump_every"`
-		RepackEvery Duration `toml:"repack_every"`
-		DrillEvery  Duration `toml:"drill_every"`
-		VerifyEvery Duration `toml:"verify_every"`
-		VerifyRate  *Size    `toml:"verify_rate"`
-		ScrubEvery  Duration `toml:"scrub_every"`
-		ScrubRate   *Size    `toml:"scrub_rate"`
+		KeepDeleted keepTime   `toml:"keep_deleted"`
+		DumpEvery   Duration   `toml:"dump_every"`
+		RepackEvery Duration   `toml:"repack_every"`
+		DrillEvery  Duration   `toml:"drill_every"`
+		VerifyEvery Duration   `toml:"verify_every"`
+		VerifyRate  *fixedRate `toml:"verify_rate"`
+		ScrubEvery  Duration   `toml:"scrub_every"`
+		ScrubRate   *fixedRate `toml:"scrub_rate"`
 	}
 }
 
 // logLimits is [log]. Each is nil unless it is set.
 type logLimits struct {
-	Keep *keepTime
+	Keep *logTime
 	Size *Size
 }
 
@@ -103,8 +103,8 @@ func (d *document) policy() *Policy {
 	to := &p.Maintenance
 	to.KeepDeleted = Duration(m.KeepDeleted)
 	to.DumpEvery, to.RepackEvery, to.DrillEvery = m.DumpEvery, m.RepackEvery, m.DrillEvery
-	to.VerifyEvery, to.VerifyRate = m.VerifyEvery, m.VerifyRate
-	to.ScrubEvery, to.ScrubRate = m.ScrubEvery, m.ScrubRate
+	to.VerifyEvery, to.VerifyRate = m.VerifyEvery, (*Size)(m.VerifyRate)
+	to.ScrubEvery, to.ScrubRate = m.ScrubEvery, (*Size)(m.ScrubRate)
 	p.sources = d.Sources
 	p.log = d.Log
 	d.copyLimits(p)
@@ -134,16 +134,42 @@ func (k *keepTime) UnmarshalText(b []byte) error {
 	return err
 }
 
-func (d *document) unmarshal(text []byte) error {
-	return toml.NewDecoder(bytes.NewReader(text)).DisallowUnknownFields().Decode(d)
+// logTime is keep of [log]. If 6m is in force there, it counts as months, because the archive has
+// no copy of the log, and its size has a limit anyway.
+type logTime struct{ keepTime }
+
+func (l *logTime) UnmarshalText(b []byte) error {
+	if d, err := text.ParseLongDuration(string(b)); errors.Is(err, text.ErrTwoReadings) {
+		l.Duration = min(d, forever)
+		return nil
+	}
+	return l.keepTime.UnmarshalText(b)
+}
+
+// DecodeSettings reads another file of settings in the same way as a policy, into the struct that
+// settings points to. It refuses the values with two readings.
+func DecodeSettings(saved []byte, settings any) error {
+	content, err := text.Decode(saved)
+	if err != nil {
+		return err
+	}
+	if err := decode(content, settings); err != nil {
+		return err
+	}
+	return refuseNew(findUnclear(content), nil)
+}
+
+func unmarshal(text []byte, settings any) error {
+	return toml.NewDecoder(bytes.NewReader(text)).DisallowUnknownFields().Decode(settings)
 }
 
 // decode is unmarshal with errors that name the line, and no types of Go.
-func (d *document) decode(text []byte) error {
-	if err := checkKeys(text); err != nil {
+func decode(text []byte, settings any) error {
+	layout := reflect.TypeOf(settings).Elem()
+	if err := checkKeys(text, layout); err != nil {
 		return err
 	}
-	err := d.unmarshal(text)
+	err := unmarshal(text, settings)
 	if err == nil {
 		return nil
 	}
@@ -158,7 +184,7 @@ func (d *document) decode(text []byte) error {
 	// The decoder gives no position for a refused value without quotes. It is in the shortest part
 	// of the text that has the error.
 	length := sort.Search(len(text), func(n int) bool {
-		found := new(document).unmarshal(text[:n])
+		found := unmarshal(text[:n], reflect.New(layout).Interface())
 		return found != nil && found.Error() == err.Error()
 	})
 	return fmt.Errorf("line %d: %s", lineAt(text, length), hideAddress(err.Error()))
@@ -172,9 +198,9 @@ func noSetting(line int, key []string) error {
 
 // checkKeys finds the first unknown key, and values that are nested too deeply. The decoder would
 // make a copy of the whole text for each unknown key.
-func checkKeys(text []byte) error {
+func checkKeys(text []byte, layout reflect.Type) error {
 	return walk(text, func(e element) error {
-		if !isSetting(reflect.TypeFor[document](), e.key) {
+		if !isSetting(layout, e.key) {
 			return noSetting(lineAt(text, e.keyOffset), e.key)
 		}
 		return nil
@@ -224,10 +250,12 @@ var valueForms = map[string]string{
 	"int":               "a whole number without quotes",
 	"bool":              "true or false, without quotes",
 	"string":            "text in quotes",
-	"[]string":          `a list such as ["user"]`,
+	"[]string":          `a list such as ["one", "two"]`,
 	"[]policy.copyText": `a list such as [{ to = "copy1", age = "4m" }]`,
 	"policy.Size":       `a size such as "256M"`,
 	"policy.rate":       `a rate such as "50M", or a timetable such as "08:00,10M 18:00,off"`,
+	"policy.fixedRate":  `a rate such as "50M"`,
+	"policy.logTime":    `a time such as "400d", or "forever"`,
 	"policy.Duration":   `a time such as "10m"`,
 	"policy.keepTime":   `a time such as "30d", or "forever"`,
 }
@@ -244,5 +272,5 @@ func explainType(message string) string {
 	if strings.Contains(message, "Encrypt bool") && !strings.HasSuffix(message, " bool") {
 		return "the value must be a table such as { compress = true }"
 	}
-	return "the value must be " + cmp.Or(valueForms[m[1]], "of another type: see doc/reference/policy.md")
+	return "the value must be " + cmp.Or(valueForms[m[1]], "of another type")
 }

@@ -65,6 +65,9 @@ func (p *Policy) Review(mountPoint string) []Finding {
 	}
 	f.reviewTimes(p)
 	f.reviewRates(p)
+	for _, line := range p.Unclear() {
+		f.warn("%s", line)
+	}
 	return f
 }
 
@@ -73,7 +76,7 @@ const relatimeStep = 24 * time.Hour
 
 // reviewTimes finds the times of protection that are too short for the tasks which they rely on.
 func (f *findings) reviewTimes(p *Policy) {
-	const advice = "choose a longer time, such as 180d (the unit m means minutes)"
+	const advice = "choose a longer time, such as 180d"
 	m := &p.Maintenance
 	reviewKeep := func(where string, keep time.Duration) {
 		if keep/2 < m.DumpEvery.Duration {
@@ -97,7 +100,7 @@ func (f *findings) reviewTimes(p *Policy) {
 		}
 	}
 	for _, name := range p.Names() {
-		switch lock := lockOf(p.Destinations[name]); {
+		switch lock, _ := text.ParseDuration(lockOption(p.Destinations[name])); {
 		case lock == 0:
 		case lock/2 < m.DumpEvery.Duration:
 			f.warn("the lock of destination %s is %v, which is less than two dumps of dump_every = %v, so it can run "+
@@ -108,14 +111,13 @@ func (f *findings) reviewTimes(p *Policy) {
 	}
 }
 
-// lockOf returns the option lock of an address, or 0. The store refuses one that is not valid.
-func lockOf(address string) time.Duration {
+// lockOption returns the option lock of an address, or "". The store refuses one that is not valid.
+func lockOption(address string) string {
 	u, err := url.Parse(address)
 	if err != nil || u.Scheme != "s3" {
-		return 0
+		return ""
 	}
-	lock, _ := text.ParseDuration(u.Query().Get("lock"))
-	return lock
+	return u.Query().Get("lock")
 }
 
 // span is a range of sizes or ages, with both ends.

@@ -65,16 +65,17 @@ func TestReview(t *testing.T) {
 		before("path = 'a'; no_release = true; copies = [{ to = 'b' }]"): nil,
 		before() + "[maintenance]\ndump_every = '0'":                     {"warning: dump_every"},
 
-		before() + "[maintenance]\nkeep_deleted = '6m'":  {"warning: keep_deleted is 6m"},
+		before() + "[maintenance]\nkeep_deleted = '6m'": {
+			"warning: keep_deleted is 6m", "warning: maintenance.keep_deleted: '6m'"},
 		before() + "[maintenance]\nkeep_deleted = '47h'": {"warning: keep_deleted is 47h"},
 		before() + "[maintenance]\nkeep_deleted = '2d'":  nil,
 		at("/a", "s3://b?lock=47h"):                      {"warning: the lock of destination b is 47h"},
 		at("/a?lock=6m", "s3://b?lock=2d"):               nil,
 
-		before("path = 'a'; keep_deleted = '47h'; " + both):  {"warning: rule 1: keep_deleted is 47h"},
-		before("path = 'a'; keep_deleted = '2d'; " + both):   nil,
-		before("path = 'a'; release_after = '6m'; " + both):  {"warning: rule 1: release_after is 6m"},
-		before("path = 'a'; release_after = '25h'; " + both): nil,
+		before("path = 'a'; keep_deleted = '47h'; " + both):   {"warning: rule 1: keep_deleted is 47h"},
+		before("path = 'a'; keep_deleted = '2d'; " + both):    nil,
+		before("path = 'a'; release_after = '6min'; " + both): {"warning: rule 1: release_after is 6m"},
+		before("path = 'a'; release_after = '25h'; " + both):  nil,
 
 		before("path = 'a'; release_after = '9d'; "+both) + "[maintenance]\ndump_every = '0'": {
 			"warning: dump_every", "warning: rule 1: no regular dump"},

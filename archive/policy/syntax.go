@@ -64,8 +64,7 @@ func keyOf(n *unstable.Node, table []string) element {
 
 func (w walker) check(e element, depth int) error {
 	if max(depth, len(e.key)) > maxDepth {
-		return fmt.Errorf("line %d: no setting is nested so deeply: see doc/reference/policy.md",
-			lineAt(w.text, e.keyOffset))
+		return fmt.Errorf("line %d: no setting is nested so deeply", lineAt(w.text, e.keyOffset))
 	}
 	return w.visit(e)
 }

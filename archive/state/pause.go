@@ -34,8 +34,27 @@ type pausable struct {
 
 var errPaused = errors.New("the archive is paused")
 
-// ReadPauses returns the pauses that have not ended.
+// ReadPauses returns the stored pauses, and those that the timetables have now on this host.
 func (d *Dir) ReadPauses() (Pauses, error) {
+	pauses, err := d.StoredPauses()
+	p := d.Policy()
+	if p == nil {
+		return pauses, err
+	}
+	for name := range p.Destinations {
+		if !p.HasTimetable(name) {
+			continue
+		}
+		end := p.PausedUntil(name, d.env.Now().Local())
+		if stored, ok := pauses[name]; end.After(stored) && !(ok && stored.IsZero()) {
+			pauses[name] = end
+		}
+	}
+	return pauses, err
+}
+
+// StoredPauses returns the pauses that commands have stored, and that have not ended.
+func (d *Dir) StoredPauses() (Pauses, error) {
 	pauses := Pauses{}
 	err := d.Note(pauseNote, &pauses)
 	maps.DeleteFunc(pauses, func(name string, end time.Time) bool {
@@ -53,7 +72,7 @@ func (d *Dir) WritePauses(pauses Pauses) error {
 	return d.env.Volume.Commit()
 }
 
-// ObeyPauses puts the stored pauses in force for this process, and stops the work that they cover.
+// ObeyPauses puts the pauses in force for this process, and stops the work that they cover.
 // A command that an administrator gives does not call it.
 func (d *Dir) ObeyPauses() error {
 	pauses, err := d.ReadPauses()

@@ -37,9 +37,14 @@ func (d *Dir) PolicyError() error {
 	return d.policyErr
 }
 
-// ParsePolicy parses the text of a file, and looks up its users and groups.
+// ParsePolicy parses the text of a file, and looks up its users and groups. It refuses a value with
+// two readings, unless that is already in force.
 func (d *Dir) ParsePolicy(path string, text []byte) (*policy.Policy, error) {
 	p, err := policy.Parse(text)
+	if err == nil && p.Unclear() != nil {
+		inForce, _ := parseGoodPolicy(d.goodPolicyText(), nil) // a new archive has none
+		err = p.RefuseUnclear(inForce)
+	}
 	if err == nil {
 		err = d.lookupOwners(p)
 	}

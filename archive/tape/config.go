@@ -3,16 +3,12 @@
 package tape
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"net/netip"
 	"os"
 	"slices"
-	"strings"
 	"time"
-
-	"github.com/pelletier/go-toml/v2"
 
 	"scoutfs/archive/policy"
 	"scoutfs/archive/tape/scsi"
@@ -43,10 +39,7 @@ func ReadConfig(path string) (Config, error) {
 	if err != nil {
 		return c, err
 	}
-	err = toml.NewDecoder(bytes.NewReader(b)).DisallowUnknownFields().Decode(&c)
-	if unknown, ok := errors.AsType[*toml.StrictMissingError](err); ok {
-		err = fmt.Errorf("%s is no setting", strings.Join(unknown.Errors[0].Key(), "."))
-	}
+	err = policy.DecodeSettings(b, &c)
 	if err == nil {
 		err = c.check()
 	}
