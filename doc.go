@@ -11,7 +11,7 @@
 //   - The commands of scoutfs, with their flags, output and exit codes. See
 //     doc/reference/interfaces.md#commands.
 //   - The ioctls and xattr tags, which find changed files, release their data and stage it back.
-//     See doc/reference/interfaces.md#ioctls and doc/reference/interfaces.md#xattr-tags.
+//     See doc/reference/ioctls.md and doc/reference/interfaces.md#xattr-tags.
 //   - The status files below /run/scoutfs/sysfs. See doc/reference/interfaces.md#status-tree.
 //     Monitoring programs can also read the metrics of doc/guide/monitoring.md.
 //

@@ -13,7 +13,7 @@ import (
 )
 
 // File is an open file or directory of a mount, with one method for each ioctl that this project
-// calls (doc/reference/interfaces.md#ioctls). The methods return the errno of the ioctl as it is:
+// calls (doc/reference/ioctls.md). The methods return the errno of the ioctl as it is:
 // ENOTTY says that the file is of another file system. Those in lists.go make as many calls as a
 // list needs.
 type File struct {

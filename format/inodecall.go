@@ -8,7 +8,7 @@ import (
 )
 
 // This file has the argument and the results of INODE_CALL, which package fusefs answers and
-// package client calls. See doc/reference/interfaces.md#inode_call.
+// package client calls. See doc/reference/ioctls.md#inode_call.
 
 // InodeOp is what an INODE_CALL does.
 type InodeOp uint32

@@ -14,8 +14,8 @@ import (
 	"scoutfs/format"
 )
 
-// documented are the structures that doc/reference/interfaces.md describes, in the order of the
-// tables of each heading.
+// documented are the structures that the manual describes, in the order of the tables of each
+// heading.
 var documented = map[string][]any{
 	"WALK_INODES":           {format.IocWalkInodesArgs{}, format.IocWalkEntry{}},
 	"INO_PATH":              {format.IocInoPathArgs{}, format.IocInoPathResult{}},
@@ -44,12 +44,16 @@ var documented = map[string][]any{
 	"Quota rules":           {format.QuotaRule{}},
 }
 
-// TestDocumentedIoctls compares the numbers and structures in doc/reference/interfaces.md with
-// those of this package.
+// TestDocumentedIoctls compares the numbers and structures in doc/reference/ioctls.md, and the
+// quota rule in doc/reference/interfaces.md, with those of this package.
 func TestDocumentedIoctls(t *testing.T) {
-	text, err := os.ReadFile("../doc/reference/interfaces.md")
-	if err != nil {
-		t.Fatal(err)
+	var text []byte
+	for _, name := range []string{"ioctls.md", "interfaces.md"} {
+		page, err := os.ReadFile("../doc/reference/" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text = append(text, page...)
 	}
 	ours := []format.IoctlInfo{
 		{Nr: format.IocGetExtents, Name: "GET_EXTENTS"}, {Nr: format.IocInodeCall, Name: "INODE_CALL"},

@@ -6,7 +6,7 @@ import "syscall"
 
 // IoctlNr is the number of an ioctl of the archive interface. It holds the
 // size of the argument and the direction of its copy; the ones marked lie
-// about the direction. See doc/reference/interfaces.md#ioctls.
+// about the direction. See doc/reference/ioctls.md.
 type IoctlNr uint32
 
 // The ioctls.

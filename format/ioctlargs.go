@@ -206,7 +206,7 @@ type IocExtent struct {
 // IoctlInfo is one line of [Ioctls].
 type IoctlInfo struct {
 	Nr   IoctlNr
-	Name string // the name in doc/reference/interfaces.md#ioctls
+	Name string // the name in doc/reference/ioctls.md
 	In   bool   // the argument is read
 	Out  bool   // the argument is written
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // Ioctls that archive software moves data with. Which errors come first is part of the interface.
-// See doc/reference/interfaces.md#ioctls.
+// See doc/reference/ioctls.md.
 
 // mayExchange checks what release, stage and punch need: a descriptor that was opened for writing.
 func (r *request) mayExchange() error {

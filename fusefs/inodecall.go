@@ -18,7 +18,7 @@ import (
 const maxInodeRead = 4 << 20
 
 // inodeCall serves the operations on an inode that is named by its number. See
-// doc/reference/interfaces.md#inode_call.
+// doc/reference/ioctls.md#inode_call.
 func (r *request) inodeCall() (int, error) {
 	if !r.fixCapabilities() {
 		return 0, syscall.EPERM

@@ -72,7 +72,7 @@ var ioctls = map[format.IoctlNr]func(*request) (int, error){
 	fitrim:                        (*request).trim,
 }
 
-// Ioctl serves the archive interface. See doc/reference/interfaces.md#ioctls.
+// Ioctl serves the archive interface. See doc/reference/ioctls.md.
 func (f *FS) Ioctl(
 	cancel <-chan struct{}, in *fuse.IoctlIn, inbuf []byte, out *fuse.IoctlOut, outbuf []byte,
 ) fuse.Status {
@@ -417,7 +417,7 @@ func (r *request) getQuotaRules() (int, error) {
 }
 
 // getExtents needs a descriptor that is open for reading. See
-// doc/reference/interfaces.md#get_extents.
+// doc/reference/ioctls.md#get_extents.
 func (r *request) getExtents() (int, error) {
 	if r.flags&syscall.O_ACCMODE == syscall.O_WRONLY {
 		return 0, syscall.EBADF

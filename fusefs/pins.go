@@ -11,7 +11,7 @@ import (
 	"scoutfs/format"
 )
 
-// pinView serves PIN_VIEW. See doc/reference/interfaces.md#pin_view.
+// pinView serves PIN_VIEW. See doc/reference/ioctls.md#pin_view.
 func (r *request) pinView() (int, error) {
 	if err := r.admin(); err != nil {
 		return 0, err

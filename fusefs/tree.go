@@ -18,7 +18,7 @@ import (
 
 var treeLists = sync.Pool{New: func() any { return new([256]treecall.Entry) }}
 
-// treeCall puts, gets or removes many entries. See doc/reference/interfaces.md#tree_call.
+// treeCall puts, gets or removes many entries. See doc/reference/ioctls.md#tree_call.
 func (r *request) treeCall() (int, error) {
 	var a treecall.Args
 	if _, err := binary.Decode(r.in, binary.LittleEndian, &a); err != nil {

@@ -14,7 +14,7 @@ import (
 // fitrim is the ioctl of fstrim(8).
 const fitrim format.IoctlNr = 0xc0185879
 
-// trim serves FITRIM. See doc/reference/interfaces.md#fitrim.
+// trim serves FITRIM. See doc/reference/ioctls.md#fitrim.
 func (r *request) trim() (int, error) {
 	if !r.caller.Has(volume.CapSysAdmin) {
 		return 0, syscall.EPERM

@@ -14,7 +14,7 @@ import (
 
 // Resize makes the volume use more of its devices, for all mounts. It waits for a server, and fails
 // unless every mount sees the new sizes. ctx ends the wait, but not a resize that the server has
-// begun. See doc/reference/interfaces.md#resize_devices.
+// begun. See doc/reference/ioctls.md#resize_devices.
 func (m *Mount) Resize(ctx context.Context, r format.NetResize) error {
 	if m.IsSnapshot() {
 		return syscall.EROFS

@@ -11,7 +11,7 @@ import (
 )
 
 // AllocDetail lists all allocators of the volume as they were last committed,
-// in the order of doc/reference/interfaces.md#alloc_detail.
+// in the order of doc/reference/ioctls.md#alloc_detail.
 func (v *Volume) AllocDetail(_ *Caller) ([]AllocEntry, error) {
 	v.tryCommits()
 	var prev format.NetRoots

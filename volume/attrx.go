@@ -68,7 +68,7 @@ func checkAttrX(in *format.Inode, a *format.IocAttrX) error {
 	return nil
 }
 
-// setAttrX sets the attributes in the open transaction. See doc/reference/interfaces.md#set_attr_x.
+// setAttrX sets the attributes in the open transaction. See doc/reference/ioctls.md#set_attr_x.
 func (o *op) setAttrX(s *inodeEdit, a *format.IocAttrX) error {
 	in := &s.in
 	if err := checkAttrX(in, a); err != nil {

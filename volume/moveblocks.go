@@ -86,7 +86,7 @@ type moving struct {
 }
 
 // checkMove refuses moves in the order that callers rely on. See
-// doc/reference/interfaces.md#move_blocks.
+// doc/reference/ioctls.md#move_blocks.
 func (o *op) checkMove(m *moving) error {
 	from, to := &m.from.in, &m.to.in
 	if err := o.checkNotHeld(m.from); err != nil {
@@ -305,7 +305,7 @@ func (v *Volume) punchOffline(c *Caller, ino format.Ino, off, n, version uint64,
 
 // punchStep removes up to extentsPerPunch offline extents of the blocks [b, end) in the open
 // transaction, and returns the block from which on more may be there. Extents before one with data
-// are removed. See doc/reference/interfaces.md#punch_offline.
+// are removed. See doc/reference/ioctls.md#punch_offline.
 func (o *op) punchStep(s *inodeEdit, b, end, version uint64, isStage bool) (uint64, error) {
 	in := &s.in
 	if !isReg(in) {

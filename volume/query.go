@@ -86,7 +86,7 @@ func (o *op) stableSeq() (uint64, error) {
 // IndexDataSeq, from first to last in order of sequence number and inode. It
 // stops at the last sequence number that is stable in the whole cluster.
 // After at least one item an error is not reported. EINVAL for other indexes.
-// See doc/reference/semantics.md#walk-inodes and doc/reference/interfaces.md#walk_inodes.
+// See doc/reference/semantics.md#walk-inodes and doc/reference/ioctls.md#walk_inodes.
 func (v *Volume) WalkInodes(c *Caller, index int, first, last WalkEntry, limit int) ([]WalkEntry, error) {
 	var typ uint8
 	switch index {
@@ -297,7 +297,7 @@ func (o *op) referring(lk *lock.Lock, ino, dir format.Ino, pos uint64, limit int
 
 // AllocatedInos returns the numbers of inodes that have items of any kind, from ino on
 // in its lock group, in ascending order, at most limit. See
-// doc/reference/interfaces.md#get_allocated_inos.
+// doc/reference/ioctls.md#get_allocated_inos.
 func (v *Volume) AllocatedInos(c *Caller, ino format.Ino, limit int) (inos []format.Ino, err error) {
 	o := v.start(c)
 	defer o.end()

@@ -12,7 +12,7 @@ import (
 
 // TreeCall is one call that puts, gets or removes many entries. The kernel checks nothing for it
 // and does not learn of its changes. So it does only what the caller clearly may do, and leaves all
-// other entries to ordinary calls. See doc/reference/interfaces.md#tree_call.
+// other entries to ordinary calls. See doc/reference/ioctls.md#tree_call.
 type TreeCall struct {
 	Volume  *Volume
 	Caller  *Caller

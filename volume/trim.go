@@ -11,7 +11,7 @@ import (
 )
 
 // Trim is FITRIM: it commits what this mount has deleted, has the free data blocks of the volume in
-// r discarded, and returns their bytes. See doc/reference/interfaces.md#fitrim.
+// r discarded, and returns their bytes. See doc/reference/ioctls.md#fitrim.
 func (v *Volume) Trim(c *Caller, r messages.TrimRange) (bytes uint64, err error) {
 	if v.readOnly {
 		return 0, syscall.EROFS

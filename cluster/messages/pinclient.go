@@ -43,7 +43,7 @@ type held struct {
 }
 
 // PinClient has the pins of a mount's applications. Its methods are safe for concurrent use, and
-// their errors are those of the ioctl: see doc/reference/interfaces.md#pin_view.
+// their errors are those of the ioctl: see doc/reference/ioctls.md#pin_view.
 type PinClient struct {
 	link PinLink
 

@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package treecall has the argument and the entries of TREE_CALL, the ioctl that puts, gets or
-// removes many entries at once. See doc/reference/interfaces.md#tree_call.
+// removes many entries at once. See doc/reference/ioctls.md#tree_call.
 package treecall
 
 import (

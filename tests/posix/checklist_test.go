@@ -24,7 +24,7 @@ import (
 )
 
 // checklist is the acceptance checklist of the interfaces that archive software uses, on two mounts
-// of one volume. See doc/reference/interfaces.md#ioctls.
+// of one volume. See doc/reference/ioctls.md.
 type checklist struct {
 	*testing.T
 	a, b *Volume
