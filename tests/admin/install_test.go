@@ -31,6 +31,8 @@ grep '^exec /opt/sbin/scoutfs fence' opt/libexec/scoutfs/scoutfs-fence-hosts
 test -x opt/libexec/scoutfs/scoutfs-ipmitool
 test $(stat -c %a etc/scoutfs/fence-hosts.conf) = 600
 ls $conf opt/share/man/man8/scoutfs-mount.8 opt/share/man/man8/mount.scoutfs.8 opt/share/man/man5/scoutfs{,-policy}.5 opt/share/doc/scoutfs/{CHANGELOG,doc/start/install}.md
+ls opt/share/doc/scoutfs/doc/{README,guide/archive,reference/interfaces}.md
+for page in opt/share/doc/scoutfs/{CONTRIBUTING.md,doc/design,doc/reference/{format,protocol,benchmarks,ioctls}.md}; do test ! -e $page; done
 for unit in @ -archive@ -fenced; do grep ^ExecStart=/opt/sbin/scoutfs opt/lib/systemd/system/scoutfs$unit.service; done
 `+c.after+`
 test -x umount.fuse.scoutfs
