@@ -26,7 +26,7 @@ var errAgentGone = errors.New("the archive agent has stopped: queued requests st
 
 // User is the archive for a process without the rights of root. The agent of the mount does the
 // work. The methods are those of [Archive], and run one at a time. See
-// doc/guide/archive.md#let-users-manage-their-files.
+// doc/guide/users.md.
 type User struct {
 	life      context.Context // the context for the methods that take none
 	host      users.Host

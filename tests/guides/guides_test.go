@@ -70,15 +70,33 @@ func runGuide(t *testing.T, name, first string, cues ...Cue) {
 func TestGuideArchive(t *testing.T) {
 	runGuide(t, "archive.md", mounted,
 		Cue{Command: "archive status", Until: `\npending +1 file.*\nqueue `, AnyNumber: true, Ignore: `inodes?`, Before: `
-			sed -i 's/^copies = /fixity = "sha256"\n&/' $policy
 			make_projects; A run --now $M; A dump $M; A release $M/projects/2019/run1.nc
 			data 300K $M/projects/report.pdf; sync $M; agent`},
 		Cue{Command: "run --now", Before: "stop"},
 		Cue{Command: "ls -lh", Ignore: `\w{3} [ \d]\d \d\d:\d\d`},
+	)
+}
+
+func TestGuideMaintenance(t *testing.T) {
+	runGuide(t, "maintenance.md", mounted+`make_archive; sed -i 's/^copies = /fixity = "sha256"\n&/' $policy
+		make_projects; A run --now $M; A dump $M
+		data 300K $M/projects/report.pdf; A run --now $M; A dump $M`,
 		Cue{Command: "repack --dry-run", AnyNumber: true, Before: `
 			sed -i 's/^keep_deleted = .*/keep_deleted = "0"/' $policy
 			rm $M/projects/report.pdf; A run --now $M`},
 		Cue{Command: "repack", AnyNumber: true},
+	)
+}
+
+// TestGuideUsers runs scoutfs as kim. The function is exported for the commands on a terminal.
+func TestGuideUsers(t *testing.T) {
+	runGuide(t, "users.md", mounted+`make_archive; make_projects; scoutfs project set $M/projects --limit 50G
+		A run --now $M; A dump $M; A release $M/projects/2019/run1.nc; agent
+		scoutfs() { setpriv --reuid kim --regid kim --clear-groups scoutfs "$@"; }
+		export -f scoutfs; export SHELL=$BASH`,
+		Cue{Command: "stage", Ignore: `(?m)^request .*\n`},
+		Cue{Command: "run --now", AnyNumber: true},
+		Cue{Command: "df -h", Before: "unset -f scoutfs", AnyNumber: true},
 	)
 }
 
