@@ -28,6 +28,15 @@ type TreeCall struct {
 	// Load and Store copy from and to the caller's data buffer, which has DataLen bytes.
 	Load, Store func(off uint64, b []byte) error
 	DataLen     uint64
+
+	walked string // the last path that was followed
+	trail  []step // where its names have led
+}
+
+// step is a name in a path, which ends before the offset end.
+type step struct {
+	end int
+	ino format.Ino
 }
 
 func (t *TreeCall) isByNumber() bool { return t.Options&treecall.ByNumber != 0 }
@@ -38,12 +47,21 @@ func (t *TreeCall) isCovered(name string, ino format.Ino) bool {
 }
 
 // walk follows a path as far as the caller may. It passes no symbolic link, no ".." and no mount
-// point.
+// point. It starts in the last directory that the path shares with the one before, as a caller with
+// that directory open could. Otherwise each entry of a deep tree would cost a lookup for each level.
 func (t *TreeCall) walk(path string) (ino format.Ino, err error) {
 	o := t.Volume.start(t.Caller)
 	defer o.end()
-	ino = t.Top
-	for name := range strings.FieldsFuncSeq(path, func(r rune) bool { return r == '/' }) {
+	for len(t.trail) > 0 && !strings.HasPrefix(path, t.walked[:t.lastStep().end]+"/") {
+		t.trail = t.trail[:len(t.trail)-1]
+	}
+	t.walked = path
+	end, ino := t.lastStep().end, t.lastStep().ino
+	for name := range strings.SplitSeq(path[end:], "/") {
+		end += len(name) + 1
+		if name == "" {
+			continue
+		}
 		if err := t.Volume.Access(t.Caller, ino, maySearch); err != nil {
 			return 0, err
 		}
@@ -53,8 +71,16 @@ func (t *TreeCall) walk(path string) (ino format.Ino, err error) {
 		if t.isCovered(name, ino) {
 			return 0, syscall.EXDEV
 		}
+		t.trail = append(t.trail, step{end - 1, ino})
 	}
 	return ino, nil
+}
+
+func (t *TreeCall) lastStep() step {
+	if len(t.trail) == 0 {
+		return step{ino: t.Top}
+	}
+	return t.trail[len(t.trail)-1]
 }
 
 // kernelHas reports whether the kernel can have cached anything of an inode. The kernel cannot get

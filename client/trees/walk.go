@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"slices"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -313,6 +314,10 @@ func (w *walker) add(c *children, it *item) {
 	}
 }
 
+// maxCallDepth is the depth from which it costs less to open a directory than to let the daemon
+// follow its path.
+const maxCallDepth = 128
+
 // get takes the entries of one tree call.
 func (w *walker) get(c *children, pos uint64) (next uint64, _ error) {
 	w.steps.shorten(0)
@@ -323,7 +328,11 @@ func (w *walker) get(c *children, pos uint64) (next uint64, _ error) {
 	if c.existing.hasFiles() {
 		room = nil // most of the contents are probably not needed
 	}
-	list, next, err := client.File{Fd: w.cursor.top}.GetTree(c.parent.rel, pos, room)
+	from, path := w.cursor.top, c.parent.rel
+	if strings.Count(path, "/") >= maxCallDepth && w.open(c.parent) == nil {
+		from, path = c.parent.listing.fd, ""
+	}
+	list, next, err := client.File{Fd: from}.GetTree(path, pos, room)
 	if err != nil {
 		return 0, err
 	}
