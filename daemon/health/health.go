@@ -165,7 +165,7 @@ var Checks = []Check{
 	{"archive_destination_failing", Warning, "a destination, or a needed source, cannot be used",
 		archiveFault("archive_destination_failing", "archive status")},
 	{"archive_wait_long", Warning, "a program has waited for a minute for offline data or for space", archiveWaitLong},
-	{"archive_policy_faulty", Warning, "the archive's policy has an error, or switches protection off",
+	{"archive_policy_faulty", Warning, "the archive's policy is wrong or unclear, or switches protection off",
 		archiveFault("archive_policy_faulty", "archive check")},
 	{"archive_dump_overdue", Warning, "the last dump has failed or lacks the policy, or the next one is late",
 		archiveFault("archive_dump_overdue", "archive dump")},
