@@ -210,6 +210,27 @@ func TestTreeRequests(t *testing.T) {
 	}
 }
 
+// TestDeepTrees counts the locks that the daemon takes, since each step on a path takes one. To
+// follow each path from the top would take a thousand for each level. The names a and ab, and the
+// closed directory, test where a path may continue the one before.
+func TestDeepTrees(t *testing.T) {
+	const levels, mostForLevel = 1000, 150
+	v := NewVolume(t).Mount()
+	v.Trees(fmt.Sprintf(`deep=$(printf 'a/%%.0s' $(seq %d)); mkdir -p ../want/{$deep,a/ab/a,ab/a}
+		for dir in $deep ${deep:0:400} a/ab/a ab/a; do echo $dir > ../want/$dir/f; done
+		chmod 500 ../want/a/ab; tar -H posix -cf ../tar -C ../want .; mkdir x ../x`, levels))
+	for _, command := range []string{
+		"scoutfs tar -xf ../tar -C x", "scoutfs cp -a x y", "scoutfs tar -cf ../made -C y .", "scoutfs rm -r x y",
+	} {
+		before := v.Counter("lock_lock")
+		v.Trees(command)
+		if n := (v.Counter("lock_lock") - before) / levels; n > mostForLevel {
+			t.Errorf("%s takes %d locks for each level", command, n)
+		}
+	}
+	v.Trees(`tar -xf ../made -C ../x; same ../want ../x; test -z "$(ls)"`)
+}
+
 // TestTarStaysInside gives the daemon a stream whose names point at a directory beside the target.
 func TestTarStaysInside(t *testing.T) {
 	NewVolume(t).Mount().Trees(`
