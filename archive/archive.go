@@ -40,9 +40,8 @@ const FailureAdvice = env.FailureAdvice
 
 // Options of [Open], [InitWith] and [RestoreAt].
 type Options struct {
-	Log      *slog.Logger      // default: discards
-	Progress func(bytes int64) // is told of file data that was processed, by any goroutine; may be nil
-	Meter    *Meter            // follows the progress of the commands; may be nil
+	Log   *slog.Logger // default: discards
+	Meter *Meter       // follows the progress of the commands; may be nil
 	// KeyFile is the saved key of encrypted destinations. Init and Restore give it to the volume.
 	// An archive that is opened with it uses no other key.
 	KeyFile string

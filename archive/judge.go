@@ -24,7 +24,7 @@ func NewJudge(v *view.View, m *client.Mount, now time.Time) (*inode.Judge, error
 		return nil, ErrNoArchive
 	}
 	if hasArchive && m != nil {
-		dir, err := state.Open(env.New(m, nil, nil))
+		dir, err := state.Open(env.New(m, nil))
 		if err != nil {
 			return nil, err
 		}

@@ -37,7 +37,7 @@ func LastKnown(
 	if err != nil {
 		return nil, err
 	}
-	e := env.New(nil, o.Log, o.Progress)
+	e := env.New(nil, o.Log)
 	e.Keys = keys
 	return lastKnown(ctx, e, absolute(addresses), fsid, exist, mayExist)
 }

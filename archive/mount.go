@@ -38,7 +38,7 @@ func Mount(ctx context.Context, dir string, addresses []string, o MountOptions) 
 	if dir, err = checkMountPoint(dir, addresses); err != nil {
 		return err
 	}
-	e := env.New(nil, o.Log, nil)
+	e := env.New(nil, o.Log)
 	e.Keys = keys
 	if e.Dates, err = o.dates(); err != nil {
 		return err

@@ -84,7 +84,7 @@ func TestReleasedData(t *testing.T) {
 
 func expectInDestination(t *testing.T, s released.Set, address, keyFile string) {
 	var err error
-	e := env.New(nil, slog.New(slog.DiscardHandler), nil)
+	e := env.New(nil, slog.New(slog.DiscardHandler))
 	if e.Keys, err = ReadKeyFile(keyFile); err != nil {
 		t.Fatal(err)
 	}

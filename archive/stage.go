@@ -15,6 +15,7 @@ import (
 // Plan is what a bulk recall needs.
 type Plan struct {
 	Report
+	Data     int64   `json:"data_bytes"`   // Bytes without the holes
 	Cold     int     `json:"cold_objects"` // must be fetched by the store first, which the estimate leaves out
 	Seconds  float64 `json:"seconds"`
 	Measured bool    `json:"measured"` // the estimate has the speed of the last bulk recall, not a guess
@@ -30,7 +31,7 @@ const guessedRate = 100e6
 // PlanStage finds the released files at and below the paths. It changes nothing.
 func (a *Archive) PlanStage(ctx context.Context, paths []string) (_ *Plan, err error) {
 	p := new(Plan)
-	p.inodes, err = recall.Find(ctx, a.Env, a.Inodes, paths, &p.Report)
+	p.inodes, p.Data, err = recall.Find(ctx, a.Env, a.Inodes, paths, &p.Report)
 	if err != nil {
 		return p, err
 	}
@@ -44,7 +45,7 @@ func (a *Archive) estimate(ctx context.Context, p *Plan) error {
 	p.Time = a.Env.Now()
 	p.Cold = p.inodes.Cold(ctx, a.Destinations)
 	p.Measured = rate > 0
-	p.Seconds = recall.Cost(&p.Report) / cmp.Or(rate, guessedRate)
+	p.Seconds = recall.Cost(&Report{Files: p.Files, Bytes: p.Data, Objects: p.Objects}) / cmp.Or(rate, guessedRate)
 	return err
 }
 

@@ -72,9 +72,9 @@ func (a *Archive) unserved(workers []state.WorkerNote) (rows []activity.Transfer
 		if user, err := v.WaitingUser(ino); err == nil {
 			row.User = &user
 		}
-		if st, err := v.Stat(ino); err == nil {
+		if st, err := v.Peek(ino); err == nil {
 			row.Owner = &st.UID
-			row.Bytes = int64(st.Size)
+			row.Bytes = min(st.Size, st.Offline)
 		}
 		rows = append(rows, row)
 	}
@@ -163,22 +163,15 @@ func (u *User) Top(ctx context.Context) (*Activity, error) {
 
 // newEnv returns the surroundings of a command. v may be nil.
 func newEnv(v env.Volume, o Options) *env.Env {
-	e := env.New(v, o.Log, o.Progress)
-	if o.Meter != nil {
-		e.Meter = o.Meter
-		report := e.Progress
-		e.Progress = func(n int64) {
-			e.Meter.Advance(n)
-			report(n)
-		}
-	}
+	e := env.New(v, o.Log)
+	e.Meter = o.Meter
 	return e
 }
 
 // follower returns the progress function of [Archive.Await] that also feeds the meter. reports
 // returns what the workers have done for the request.
 func follower(e *env.Env, p *Plan, reports func() map[string]activity.Amount, progress func(int64)) func(int64) {
-	request := activity.Request{Total: activity.Amount{Files: p.Files, Bytes: p.Bytes}}
+	request := activity.Request{Total: activity.Amount{Files: p.Files, Bytes: p.Data}}
 	e.Meter.Set(activity.Amount{}, request.Total)
 	return func(queued int64) {
 		done := request.Update(reports(), queued)

@@ -118,7 +118,6 @@ func readings(h *Node, c Command) (list []Progress, m *Meter) {
 	m = &Meter{IsShown: true}
 	p := h.Process()
 	p.Env.Meter = m
-	p.Env.Progress = p.Env.Meter.Advance
 	done := make(chan error)
 	go func() { done <- FailureOf(RunIn(p, c)) }()
 	for {

@@ -120,7 +120,10 @@ func (u *User) send(ctx context.Context, op string, files []users.File, report *
 		return err
 	}
 	u.env.Add(report, r.Report)
-	u.env.Progress(r.Report.Bytes)
+	u.env.Meter.Advance(r.Report.Bytes)
+	for range r.Report.Files { // only a release reports files
+		u.env.Meter.Finish(0, 0, 0)
+	}
 	u.unchecked += r.Unchecked
 	for _, f := range sent {
 		if why, ok := r.Failures[f.Ino]; ok {
@@ -211,6 +214,7 @@ func (u *User) PlanStage(ctx context.Context, paths []string) (*Plan, error) {
 	}
 	r, err := u.call(ctx, &userRequest{Op: opPlan})
 	r.Plan.Failed, r.Plan.Error, r.Plan.files = p.Failed, p.Error, p.files
+	r.Plan.Data = cmp.Or(r.Plan.Data, r.Plan.Bytes) // an agent of release 0.7 does not count it
 	return &r.Plan, err
 }
 

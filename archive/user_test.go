@@ -126,7 +126,7 @@ func (d desk) Prove(f users.File, challenge string) (string, error) {
 
 func (d desk) open() *User {
 	d.T.Helper()
-	u, err := OpenAsUserIn(d.T.Context(), d, env.New(nil, nil, nil))
+	u, err := OpenAsUserIn(d.T.Context(), d, env.New(nil, nil))
 	if err != nil {
 		d.T.Fatal(err)
 	}

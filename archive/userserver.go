@@ -299,6 +299,7 @@ func (u *userSession) add(q *userRequest, r *userReply) {
 		}
 		p.inodes[at], r.Files[f.Ino] = list, &FileStatus{Offline: true}
 		u.Env.Count(&p.Report, f.Size)
+		p.Data = env.SumOf(p.Data, f.DataBytes())
 	})
 	p.Objects = int64(len(p.inodes))
 }

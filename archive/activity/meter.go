@@ -25,8 +25,7 @@ func (a *Amount) Add(size int64) {
 	a.Bytes += min(size, math.MaxInt64/2-a.Bytes)
 }
 
-// counter adds the bytes of unfinished files to the sizes of the finished ones. A sparse file moves
-// fewer bytes than its size, and so jumps when it is finished.
+// counter adds the bytes of unfinished files to the data of the finished ones.
 type counter struct {
 	finished Amount
 	partial  int64
@@ -47,8 +46,9 @@ type fileSet struct {
 	groups map[format.Ino]*[format.LockGroup / 64]uint64
 }
 
-// add always counts the number 0, which stands for a file that has no inode yet.
-func (s *fileSet) add(ino format.Ino, size int64) {
+// add reports whether the file is new. It always counts the number 0, which stands for a file that
+// has no inode yet.
+func (s *fileSet) add(ino format.Ino, size int64) bool {
 	if ino != 0 {
 		if s.groups == nil {
 			s.groups = make(map[format.Ino]*[format.LockGroup / 64]uint64)
@@ -60,15 +60,17 @@ func (s *fileSet) add(ino format.Ino, size int64) {
 		}
 		word, bit := &group[ino%format.LockGroup/64], uint64(1)<<(ino%64)
 		if *word&bit != 0 {
-			return
+			return false
 		}
 		*word |= bit
 	}
 	s.Add(size)
+	return true
 }
 
-// Meter is the progress of a command. A file is one step for each destination that it concerns. The
-// methods do nothing for a nil meter, which an agent has.
+// Meter is the progress of a command. A file is one step for each destination that it concerns, and
+// a directory is none. The bytes of a step are the data that it moves, without holes. The methods
+// do nothing for a nil meter, which an agent has.
 type Meter struct {
 	// IsShown says that a person watches, so that a command may spend time on finding its total.
 	IsShown bool
@@ -80,6 +82,7 @@ type Meter struct {
 	isRemote  bool   // other processes do the steps
 
 	finishedFiles, expectedFiles fileSet
+	expectedIn                   map[string]*fileSet // keyed by destination
 }
 
 // WantsTotal reports whether a command should count its work beforehand.
@@ -93,11 +96,28 @@ func (m *Meter) change(fn func()) {
 	}
 }
 
-// Expect adds a step to the total.
-func (m *Meter) Expect(ino format.Ino, size int64) {
+// Expect adds a step to the total, unless the total has it: a file can be in several jobs.
+func (m *Meter) Expect(destination string, ino format.Ino, data int64) {
 	m.change(func() {
-		m.expected.Add(size)
-		m.expectedFiles.add(ino, size)
+		if m.expectedIn == nil {
+			m.expectedIn = make(map[string]*fileSet)
+		}
+		if m.expectedIn[destination] == nil {
+			m.expectedIn[destination] = new(fileSet)
+		}
+		if m.expectedIn[destination].add(ino, data) {
+			m.expected.Add(data)
+			m.expectedFiles.add(ino, data)
+		}
+	})
+}
+
+// ExpectFiles gives the whole total of a command that moves no data.
+func (m *Meter) ExpectFiles(n int64) {
+	m.change(func() {
+		m.expected = Amount{Files: n}
+		m.expectedFiles.Amount = m.expected
+		m.isCounted = true
 	})
 }
 
@@ -113,10 +133,10 @@ func (m *Meter) Advance(n int64) {
 	})
 }
 
-// Finish counts a step.
-func (m *Meter) Finish(ino format.Ino, size int64) {
+// Finish counts a step. The size of the file is for [Meter.Distinct].
+func (m *Meter) Finish(ino format.Ino, size, data int64) {
 	m.change(func() {
-		m.steps.finish(size)
+		m.steps.finish(data)
 		m.finishedFiles.add(ino, size)
 	})
 }

@@ -26,6 +26,8 @@ type Tree struct {
 	// all. The rest of the dump is read when it is needed.
 	Entries *Entries
 	holders holders // which inode of Entries holds each name
+	// OnlyInDump counts the files that Entries leaves out.
+	OnlyInDump int64
 
 	Dump *Summary // nil if there is none
 	base int      // the number of the dump, or -1
@@ -103,6 +105,7 @@ func (t *Tree) load(ctx context.Context, stores map[string]destination.Store, sc
 		for _, l := range h.links {
 			parents.addLink(l)
 		}
+		t.OnlyInDump++
 		return false
 	}
 	return t.eachOfDump(ctx, wants, func(e *container.Entry) error {
@@ -110,6 +113,7 @@ func (t *Tree) load(ctx context.Context, stores map[string]destination.Store, sc
 			add(e)
 		} else {
 			parents.add(e)
+			t.OnlyInDump++
 		}
 		return t.Err()
 	})

@@ -110,7 +110,7 @@ func (d *dispatch) plan(f *inode.File) (hasWork bool) {
 		default:
 			d.now[want.To], hasWork = append(d.now[want.To], f.Ino), true
 			if action == writeData && d.backup != nil {
-				d.env.Meter.Expect(f.Ino, f.Size)
+				d.env.Meter.Expect(want.To, f.Ino, f.DataBytes())
 			}
 		}
 	}

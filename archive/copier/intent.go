@@ -149,7 +149,7 @@ func (c *Copier) record(ctx context.Context, s destination.Store, in intent, ite
 		}
 		known.Metadata, known.DataSeq, known.Mtime = inode.MetadataSum(v.Fsid(), &it.Entry), it.DataSeq, it.Mtime
 		if it.err = store(it.Ino, known); it.err == nil && it.copy != nil {
-			c.env.Done(ctx, r, it.Ino, it.Size)
+			c.env.Done(ctx, r, it.Ino, it.Size, it.DataBytes())
 		}
 	})
 	c.env.Add(r, env.Report{Objects: 1})
@@ -224,7 +224,7 @@ func (c *Copier) readCopies(ctx context.Context, at destination.Place, items []*
 			return err
 		}
 		it.copy.Verified = c.env.Now().Unix()
-		live.Finish(it.Size)
+		live.Finish(destination.StoredBytes(it.copy))
 	}
 	if len(items) > 0 {
 		event := eventOf(activity.Verify, at, items)

@@ -41,8 +41,8 @@ func (e *Env) MeterFor(ctx context.Context) *activity.Meter {
 	return e.Meter
 }
 
-// Done is [Env.Count] that also moves the meter.
-func (e *Env) Done(ctx context.Context, r *Report, ino format.Ino, size int64) {
+// Done is [Env.Count] that also moves the meter, by the data that the file has without holes.
+func (e *Env) Done(ctx context.Context, r *Report, ino format.Ino, size, data int64) {
 	e.Count(r, size)
-	e.MeterFor(ctx).Finish(ino, size)
+	e.MeterFor(ctx).Finish(ino, size, data)
 }

@@ -59,12 +59,11 @@ type Env struct {
 	// Dates is the administrator's choice for a restore or a mount of a past time.
 	Dates Dates
 
-	Log      *slog.Logger
-	Rare     *stats.RateLog    // the log for messages that may repeat without end
-	Progress func(bytes int64) // is told of file data that was processed
-	Meter    *activity.Meter   // the progress of the command; nil in an agent
-	Board    activity.Board    // see [Env.Show]
-	Events   activity.Events   // see [Env.Record]
+	Log    *slog.Logger
+	Rare   *stats.RateLog  // the log for messages that may repeat without end
+	Meter  *activity.Meter // the progress of the command; nil in an agent
+	Board  activity.Board  // see [Env.Show]
+	Events activity.Events // see [Env.Record]
 
 	reports   sync.Mutex
 	hasNoView atomic.Bool // the last view has failed, and the log says so
@@ -98,14 +97,11 @@ type Uptime struct {
 	Elapsed time.Duration `json:"elapsed"`
 }
 
-// New returns the surroundings of this process. log and progress may be nil. The caller sets
-// OpenView and Projects.
-func New(v Volume, log *slog.Logger, progress func(int64)) *Env {
+// New returns the surroundings of this process. log may be nil. The caller sets OpenView and
+// Projects.
+func New(v Volume, log *slog.Logger) *Env {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
-	}
-	if progress == nil {
-		progress = func(int64) {}
 	}
 	host, _ := os.Hostname()
 	boot, _ := procfs.BootID()
@@ -127,7 +123,6 @@ func New(v Volume, log *slog.Logger, progress func(int64)) *Env {
 	return &Env{
 		Uptime: uptime, Host: thisHost(), Spill: temp, OpenSource: openSource, FileSystemOf: fileSystemOf,
 		Volume: v, OpenStore: objects.Open, Now: time.Now, Process: self, Log: log, Rare: stats.NewRateLog(log),
-		Progress: progress,
 	}
 }
 

@@ -129,7 +129,7 @@ func (b *pass) planItem(t *task) {
 func (b *pass) schedule(t *task) {
 	b.announce(t.known)
 	if !maker.IsDir(&t.Entry) {
-		b.env.Meter.Expect(0, t.Size)
+		b.env.Meter.Expect("", 0, 0)
 	}
 	b.tasks.Put(b.Place(t.Item)+"\x00"+t.known.Key(), t.encode())
 }
@@ -174,7 +174,7 @@ func (b *pass) doTasks() {
 func (b *pass) doTask(t *task) {
 	b.Progress()
 	if !maker.IsDir(&t.Entry) {
-		b.env.Meter.Finish(0, t.Size)
+		b.env.Meter.Finish(0, 0, 0)
 	}
 	t.Crtime = source.TimeOf(b.env.Now())
 	t.Project = b.project

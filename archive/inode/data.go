@@ -108,7 +108,7 @@ func (t *Table) compareParts(ctx context.Context, w io.WriterAt, o *Online,
 		if _, err := all.WriteAt(b, part.Off); err != nil {
 			return err
 		}
-		t.env.Progress(int64(len(b)))
+		t.env.MeterFor(ctx).Advance(int64(len(b)))
 	}
 	var verdict error
 	for isSparse, sum := range sums {

@@ -63,6 +63,18 @@ type File struct {
 // Weight is about how many bytes the names and xattrs take in memory.
 func (f *File) Weight() int { return f.weight }
 
+// DataBytes is the size without the holes. A restore makes the holes of a file offline too, so
+// only its copy knows them.
+func (f *File) DataBytes() int64 {
+	n := min(f.Size, f.Online+f.Offline)
+	for i := range f.Copies {
+		if c := &f.Copies[i]; c.Version == f.Version && c.IsSparse() {
+			n = min(n, c.Stored)
+		}
+	}
+	return n
+}
+
 // Event returns a line of the audit log about the file.
 func (f *File) Event(kind string, bytes int64) activity.Event {
 	return activity.Event{

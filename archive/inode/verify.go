@@ -86,7 +86,7 @@ func (v *verification) verify(ctx context.Context, list []Check) {
 	}
 	var total activity.Amount
 	for _, c := range list {
-		total.Add(c.Copy.Size)
+		total.Add(destination.StoredBytes(c.Copy))
 	}
 	ctx, live := v.env.Show(ctx, activity.Verify, 0, total)
 	defer live.End()
@@ -128,7 +128,7 @@ func (v *verification) verifyObject(ctx context.Context, from *destination.Fetch
 		if err == nil || hasBadTable {
 			_, err = from.Read(ctx, container.Discard, c.Copy)
 		}
-		live.Finish(c.Copy.Size)
+		live.Finish(destination.StoredBytes(c.Copy))
 		if err == nil {
 			event.Files++
 			event.Bytes = env.SumOf(event.Bytes, destination.StoredBytes(c.Copy))

@@ -164,7 +164,7 @@ func (m *Tasks) dumpFor(ctx context.Context, names []string) (r env.Report, _ er
 			return r, err
 		}
 	}
-	return m.Run(ctx, "dump", Options{})
+	return m.run(ctx, "dump", Options{}, true)
 }
 
 func (m *Tasks) owed(ctx context.Context) (names []string, _ error) {

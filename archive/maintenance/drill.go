@@ -272,7 +272,7 @@ func (d *driller) compare(ctx context.Context, list []*container.Entry) (why err
 		}
 		switch {
 		case err == nil:
-			d.env.Done(ctx, d.report, e.Ino, e.Size)
+			d.env.Done(ctx, d.report, e.Ino, e.Size, destination.StoredBytes(&e.Copies[0]))
 		case errors.Is(err, objects.ErrCold):
 			why = cmp.Or(why, errAllCold)
 			continue
@@ -334,7 +334,6 @@ func (m *Tasks) drillFile(ctx context.Context, from *destination.Fetcher, dir st
 	if _, err := from.Read(ctx, packed, c); err != nil {
 		return err
 	}
-	m.env.Progress(c.Size)
 	f, err := m.inodes.Examine(e.Ino, inode.Brief)
 	if f == nil || f.Version != c.Version || f.Size != c.Size || !m.canScrub(f) {
 		return err

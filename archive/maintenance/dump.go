@@ -13,7 +13,9 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/goccy/go-json"
+	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/activity"
 	"scoutfs/archive/catalog"
 	"scoutfs/archive/container"
 	"scoutfs/archive/copier"
@@ -257,6 +259,7 @@ func (m *Tasks) writeEntries(ctx context.Context, w io.Writer, s *survey, r *env
 		}
 		stale = nil
 	}
+	isCommand := activity.CauseOf(ctx).Name == "dump" // other commands count their own files
 	visit := func(f *inode.File) error {
 		if m.inodes.HasStaleTotals(f) || f.State() == inode.Pending && !f.HasTotals() || f.AwaitsRecall() {
 			if stale = append(stale, f.Ino); len(stale) == maxStale {
@@ -281,7 +284,9 @@ func (m *Tasks) writeEntries(ctx context.Context, w io.Writer, s *survey, r *env
 		}
 		s.Entries++
 		m.env.Count(r, f.Size)
-		m.env.Progress(f.Size)
+		if isCommand && f.Type() != unix.S_IFDIR {
+			m.env.MeterFor(ctx).Finish(f.Ino, 0, 0)
+		}
 		_, err := z.Write(text.Bytes())
 		return err
 	}

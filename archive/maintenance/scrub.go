@@ -53,7 +53,7 @@ func (m *Tasks) scrub(ctx context.Context, o Options, resume bool, r *env.Report
 	}
 	defer m.countBeside(ctx, o.Paths, func(meter *activity.Meter, f *inode.File) {
 		if m.canScrub(f) {
-			meter.Expect(f.Ino, min(f.Online, f.Size))
+			meter.Expect("", f.Ino, min(f.Online, f.DataBytes()))
 		}
 	})()
 	defer func() { m.warnOfUnchecked(s.unchecked, r) }()
@@ -215,9 +215,9 @@ func (m *Tasks) conclude(ctx context.Context, f *inode.File, err error, r *env.R
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case err == nil && f.Offline > 0:
-		m.env.Done(ctx, r, f.Ino, min(f.Online, f.Size))
+		m.env.Done(ctx, r, f.Ino, min(f.Online, f.Size), min(f.Online, f.DataBytes()))
 	case err == nil:
-		m.env.Done(ctx, r, f.Ino, f.Size)
+		m.env.Done(ctx, r, f.Ino, f.Size, f.DataBytes())
 	case err == unix.ESTALE: // the file has another version by now, or is released or deleted
 	case err == inode.ErrUndecided:
 		m.env.Fail(r, "a file cannot be checked", f.Path(), err)

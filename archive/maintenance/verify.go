@@ -50,7 +50,7 @@ func (m *Tasks) verify(ctx context.Context, o Options, isScheduled bool, r *env.
 		for _, c := range m.inodes.CopiesInUse(f) {
 			isDue := m.needsReading(c, o.OlderThan) || c.Verified >= began
 			if isDue && m.dir.Policy().Destinations[c.Destination] != "" && !o.leavesOut(c.Destination) {
-				meter.Expect(f.Ino, c.Size)
+				meter.Expect(c.Destination, f.Ino, destination.StoredBytes(c))
 			}
 		}
 	})()
@@ -68,7 +68,7 @@ func (m *Tasks) verify(ctx context.Context, o Options, isScheduled bool, r *env.
 		defer space.Close()
 		v := &verifier{Tasks: m, name: name, olderThan: olderThan, report: r, seen: space.NewMap()}
 		v.pace = func(n int) error {
-			m.env.Progress(int64(n))
+			m.env.MeterFor(ctx).Advance(int64(n))
 			return pace(n)
 		}
 		var walked env.Report
@@ -173,7 +173,7 @@ func (v *verifier) flush(ctx context.Context) error {
 		v.seen.Put(c.Copy.Object, "")
 		switch {
 		case err == nil:
-			v.env.Done(ctx, v.report, c.File.Ino, c.Copy.Size)
+			v.env.Done(ctx, v.report, c.File.Ino, c.Copy.Size, destination.StoredBytes(c.Copy))
 		case errors.Is(err, objects.ErrCold):
 			v.cold++
 		case errors.Is(err, destination.ErrStalled):

@@ -117,7 +117,7 @@ func isSlow(address string) bool { return strings.HasPrefix(address, "exec:") }
 
 // withStores returns surroundings without a volume, whose stores are those of a map.
 func (l *Library) withStores(stores map[string]objects.Store) *env.Env {
-	e := env.New(nil, l.env.Log, nil)
+	e := env.New(nil, l.env.Log)
 	e.Keys, e.Spill, e.Now, e.Rare = l.env.Keys, l.env.Spill, l.env.Now, l.env.Rare
 	e.Dates = l.env.Dates
 	e.OpenStore = func(_ context.Context, address string, _ objects.Options) (objects.Store, error) {

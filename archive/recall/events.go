@@ -39,7 +39,7 @@ func (r *Recaller) takeTurn(ctx context.Context, user uint32, from string,
 	files []*inode.File) (_ string, release func()) {
 	var total activity.Amount
 	for _, f := range files {
-		total.Add(f.Size)
+		total.Add(f.DataBytes())
 	}
 	_, live := r.env.Show(ctx, activity.Recall, 0, total)
 	defer live.End()
@@ -75,7 +75,7 @@ func (r *Recaller) show(ctx context.Context, list []*recall, o options) (context
 		kind = activity.Heal
 	}
 	for _, rc := range list {
-		total.Add(rc.Size)
+		total.Add(rc.DataBytes())
 	}
 	ctx, live := r.env.Show(ctx, kind, list[0].Ino, total)
 	list[0].reach(live)
@@ -102,7 +102,7 @@ func (r *round) showPause(ctx context.Context, rc *recall) {
 // report tells what the first untried copy of a file has brought back, which may be a part of it.
 func (r *Recaller) report(ctx context.Context, rc *recall, isStaged bool) {
 	if isStaged {
-		activity.Of(ctx).Finish(rc.Size)
+		activity.Of(ctx).Finish(rc.DataBytes())
 	}
 	at := destination.PlaceOf(rc.untried[0].Copy)
 	event := rc.Event(activity.Recall, rc.last.staged)

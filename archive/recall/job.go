@@ -129,7 +129,7 @@ func (j *job) read(ctx context.Context, p *part) {
 	note := func(rc *recall) {
 		if rc.outcome == staged {
 			done.Objects = 1
-			j.env.Count(&done, rc.Size)
+			j.env.Count(&done, rc.DataBytes())
 		} else if rc.outcome != failed {
 			p.again = append(p.again, rc.Ino)
 			p.pause = max(p.pause, rc.outcome.pause())

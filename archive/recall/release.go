@@ -38,6 +38,7 @@ type pass struct {
 	*Releaser
 	from   *destination.Set // may be hasty
 	report env.Report
+	meter  *activity.Meter // nil unless the release is the command
 	stores map[string]destination.Store
 	errs   map[string]error // why a destination cannot be used, keyed by its name
 
@@ -75,7 +76,7 @@ func (p *pass) release(ctx context.Context, files []*inode.File, failed func(i i
 // freeChecked frees the data of a file that has passed [pass.check].
 func (p *pass) freeChecked(ctx context.Context, t *inode.Table, f *inode.File) error {
 	if p.isDry {
-		p.env.Count(&p.report, f.Online)
+		p.count(f)
 		return nil
 	}
 	if err := t.ClearStaleFlags(f); err != nil {
@@ -84,11 +85,15 @@ func (p *pass) freeChecked(ctx context.Context, t *inode.Table, f *inode.File) e
 	if err := t.Volume().Release(f.Ino, f.DataVersion, f.Size); err != nil {
 		return err
 	}
-	p.env.Count(&p.report, f.Online)
-	p.env.Progress(f.Online)
+	p.count(f)
 	p.env.Record(ctx, f.Event(activity.Release, min(f.Online, f.Size)))
 	f.Online, f.Offline = 0, f.Offline+f.Online
 	return t.Update(f)
+}
+
+func (p *pass) count(f *inode.File) {
+	p.env.Count(&p.report, f.Online)
+	p.meter.Finish(f.Ino, f.Size, f.Online)
 }
 
 // Release frees the space of the files at and below the paths. Those that their rule keeps online
@@ -108,6 +113,7 @@ func (r *Releaser) Preview(ctx context.Context, paths []string) (env.Preview, er
 }
 
 func (p *pass) releaseTrees(ctx context.Context, paths []string) error {
+	p.meter = p.env.Meter
 	// A file that is below several of the paths is still online when a dry run meets it again.
 	counted := make(map[format.Ino]bool)
 	mayRepeat := p.isDry && len(paths) > 1

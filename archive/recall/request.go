@@ -25,18 +25,20 @@ import (
 // Batch is the released files of a bulk recall, by object.
 type Batch map[destination.Place][]format.Ino
 
-// Find returns the released files at and below the paths, and counts them.
-func Find(ctx context.Context, e *env.Env, inodes *inode.Table, paths []string, r *env.Report) (Batch, error) {
-	b := Batch{}
+// Find returns the released files at and below the paths, and their data without holes. It
+// counts them in r.
+func Find(ctx context.Context, e *env.Env, inodes *inode.Table, paths []string, r *env.Report) (Batch, int64, error) {
+	b, data := Batch{}, int64(0)
 	err := inodes.Walk(ctx, paths, inode.Brief, r, func(_ string, f *inode.File) error {
 		if at := BestPlace(inodes, f); f.Offline > 0 {
 			b[at] = append(b[at], f.Ino)
 			e.Count(r, f.Size)
+			data = env.SumOf(data, f.DataBytes())
 		}
 		return nil
 	})
 	r.Objects = int64(len(b))
-	return b, err
+	return b, data, err
 }
 
 // Cold returns how many of the objects a store must fetch first.

@@ -39,7 +39,7 @@ func (r *Recaller) tryFirst(ctx context.Context, list []*recall, o options, done
 	ctx, live := r.show(ctx, list, o)
 	defer live.End()
 	from.Pace = func(n int) error {
-		r.env.Progress(int64(n))
+		r.env.MeterFor(ctx).Advance(int64(n))
 		live.Advance(n)
 		return o.pace(n)
 	}

@@ -45,7 +45,7 @@ func queueAs(request string, names ...string) Command {
 		if err != nil {
 			return Report{}, err
 		}
-		batch, err := recall.Find(ctx, a.Env, a.Inodes, paths, new(Report))
+		batch, _, err := recall.Find(ctx, a.Env, a.Inodes, paths, new(Report))
 		if err != nil {
 			return Report{}, err
 		}

@@ -64,8 +64,9 @@ func (m *Restorer) newBuilder(ctx context.Context, tl *catalog.Timeline, r *env.
 
 func (b *builder) count(e *container.Entry) {
 	b.env.Count(b.Report, e.Size)
-	b.env.Progress(e.Size)
-	b.env.Meter.Finish(0, e.Size)
+	if !maker.IsDir(e) {
+		b.env.Meter.Finish(0, 0, 0) // the data stays offline
+	}
 }
 
 func (b *builder) done(e *container.Entry, at maker.Spot) {

@@ -90,12 +90,13 @@ func (b *rebuild) makeDirs() {
 	children, byLength := newMap(), newMap()
 	defer children.Clear()
 	defer byLength.Clear()
+	files := b.catalog.OnlyInDump
 	for e := range b.catalog.Entries.All() {
 		if b.Stopped() != nil {
 			return
 		}
-		if e.Ino != format.RootIno {
-			b.env.Meter.Expect(0, e.Size)
+		if !maker.IsDir(e) {
+			files++
 		}
 		if !maker.IsDir(e) || e.Ino == format.RootIno {
 			continue
@@ -105,7 +106,7 @@ func (b *rebuild) makeDirs() {
 			children.Put(spill.Key(uint64(e.Links[0].Dir), uint64(e.Ino)), "")
 		}
 	}
-	b.env.Meter.Counted()
+	b.env.Meter.ExpectFiles(files)
 	restore := func(key string, how func(*container.Entry)) bool {
 		old := format.Ino(spill.Number(key, 1))
 		if _, isDone := b.dirs.get(old); !isDone {

@@ -403,7 +403,11 @@ A symbolic link is followed only if it is a PATH. A tree that has only links is 
 }
 
 func describePlan(p *archive.Plan) string {
-	text := fmt.Sprintf("%s, %s, in %s: about %v", plural(p.Files, "released file"), base(uint64(p.Bytes)),
+	size := base(uint64(p.Bytes))
+	if data := base(uint64(p.Data)); data != size {
+		size += " (" + data + " without holes)"
+	}
+	text := fmt.Sprintf("%s, %s, in %s: about %v", plural(p.Files, "released file"), size,
 		plural(p.Objects, "object"), time.Duration(math.Ceil(p.Seconds))*time.Second)
 	if !p.Measured {
 		text += " at a guessed speed"

@@ -89,10 +89,17 @@ func describeProgress(readings []archive.Progress, passed time.Duration) string 
 	}
 	seconds := float64(len(readings)-1) * redrawInterval.Seconds()
 	line := describeAmount(now)
-	if now.TotalFiles > 0 {
-		line += fmt.Sprintf(", %d%%", int(100*shareDone(now, now)))
+	if now.TotalFiles > 0 && now.Files >= now.TotalFiles { // a commit or a dump follows, of unknown length
+		return line + ", finishing"
 	}
-	line += fmt.Sprintf(", %s/s", base(uint64(float64(max(now.Bytes-first.Bytes, 0))/seconds)))
+	if now.TotalFiles > 0 {
+		line += fmt.Sprintf(", %d%%", min(int(100*shareDone(now, now)), 99))
+	}
+	if now.Bytes+now.TotalBytes > 0 {
+		line += fmt.Sprintf(", %s/s", base(uint64(float64(max(now.Bytes-first.Bytes, 0))/seconds)))
+	} else {
+		line += fmt.Sprintf(", %.0f files/s", float64(max(now.Files-first.Files, 0))/seconds)
+	}
 	if gain := shareDone(now, now) - shareDone(first, now); gain > 0 {
 		line += ", " + shortDuration(seconds*(1-shareDone(now, now))/gain) + " left"
 	}
@@ -110,15 +117,20 @@ func shareDone(p, totals archive.Progress) float64 {
 	return min(work(p.Files, p.Bytes)/work(totals.TotalFiles, totals.TotalBytes), 1)
 }
 
+// describeAmount leaves out what a command does not count. A restore, for example, moves no data.
 func describeAmount(p archive.Progress) string {
-	switch {
-	case p.TotalFiles > 0:
-		return fmt.Sprintf("%d of %s, %s of %s", p.Files, plural(p.TotalFiles, "file"), base(uint64(p.Bytes)),
-			base(uint64(p.TotalBytes)))
-	case p.Files > 0:
-		return plural(p.Files, "file") + ", " + base(uint64(p.Bytes))
+	var parts []string
+	if p.TotalFiles > 0 {
+		parts = append(parts, fmt.Sprintf("%d of %s", p.Files, plural(p.TotalFiles, "file")))
+	} else if p.Files > 0 {
+		parts = append(parts, plural(p.Files, "file"))
 	}
-	return base(uint64(p.Bytes))
+	if p.TotalBytes > 0 {
+		parts = append(parts, base(uint64(p.Bytes))+" of "+base(uint64(p.TotalBytes)))
+	} else if p.Bytes > 0 {
+		parts = append(parts, base(uint64(p.Bytes)))
+	}
+	return strings.Join(parts, ", ")
 }
 
 // shortDuration has at most six characters.

@@ -19,8 +19,11 @@ import (
 func TestLineOfProgress(t *testing.T) {
 	const m = 1 << 20
 	for want, readings := range map[string][]archive.Progress{
-		"working for 3s":            {{}, {}},
-		"2 files, 3.00MB, 4.00MB/s": {{Bytes: m}, {Files: 2, Bytes: 3 * m}},
+		"working for 3s":                           {{}, {}},
+		"2 files, 3.00MB, 4.00MB/s":                {{Bytes: m}, {Files: 2, Bytes: 3 * m}},
+		"10 of 40 files, 25%, 10 files/s, 4s left": {{Files: 5}, {Files: 10, TotalFiles: 40}},
+		"7 files, 4 files/s":                       {{Files: 5}, {Files: 7}},
+		"40 of 40 files, finishing":                {{Files: 5}, {Files: 40, TotalFiles: 40}},
 		"5 of 20 files, 10.00MB of 40.00MB, 25%, 4.00MB/s, 8s left": {
 			{Files: 4, Bytes: 8 * m}, {Files: 5, Bytes: 10 * m, TotalFiles: 20, TotalBytes: 40 * m},
 		},

@@ -32,14 +32,14 @@ type found struct {
 
 func list(t *testing.T, q Request) *found {
 	t.Helper()
-	s, err := env.New(nil, nil, nil).OpenSource(t.Context(), q.Address, objects.Options{})
+	s, err := env.New(nil, nil).OpenSource(t.Context(), q.Address, objects.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	f := &found{Source: s, items: make(map[string]*Item)}
 	q.Progress = func() {}
 	l := Lister{
-		Request: q, Env: env.New(nil, nil, nil), Source: s, Space: spill.New(spill.Options{}),
+		Request: q, Env: env.New(nil, nil), Source: s, Space: spill.New(spill.Options{}),
 	}
 	defer l.Space.Close()
 	if err := l.Run(t.Context()); err != nil {

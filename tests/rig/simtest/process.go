@@ -76,7 +76,7 @@ func (h *Host) Process() *Process {
 	p.Env = &env.Env{
 		Volume: mount{p: p}, Projects: mount{p: p}, OpenView: p.openView, OpenStore: p.openStore,
 		OpenSource: p.openSource, FileSystemOf: s.fileSystemOf,
-		Log: log, Rare: stats.NewRateLog(log), Progress: func(int64) {},
+		Log: log, Rare: stats.NewRateLog(log),
 		Now: func() time.Time { return h.Mount.Now().Add(time.Duration(p.offset.Load()) + s.tick()) },
 		Uptime: func() env.Uptime {
 			return env.Uptime{Boot: fmt.Sprint(h.Mount.Rid), Elapsed: time.Duration(time.Now().UnixNano())}
