@@ -67,8 +67,12 @@ func (a *Archive) List(ctx context.Context, paths []string, fn func(*FileStatus)
 	if err != nil {
 		return r, err
 	}
+	obstacles, err := a.obstacles()
+	if err != nil {
+		return r, err
+	}
 	err = a.Inodes.Walk(ctx, paths, inode.Whole, &r, func(path string, f *inode.File) error {
-		s := a.describe(f, positions)
+		s := a.describe(f, positions, obstacles)
 		s.Path = path
 		return fn(s)
 	})
@@ -94,11 +98,11 @@ func (a *Archive) queuePositions() (map[format.Ino]int, error) {
 }
 
 // describe leaves the path empty.
-func (a *Archive) describe(f *inode.File, positions map[format.Ino]int) *FileStatus {
+func (a *Archive) describe(f *inode.File, positions map[format.Ino]int, o copier.Obstacles) *FileStatus {
 	s := &FileStatus{
 		Size: f.Size, State: f.State().String(), Offline: f.Offline > 0, Version: f.Version,
 		Copies: append([]container.Copy{}, f.Copies...), Rule: f.RuleName(),
-		Next: copier.Explain(a.Env, a.Dir.Policy(), f), IsUnchecked: f.IsUnchecked(),
+		Next: copier.Explain(a.Env, a.Dir.Policy(), f, o), IsUnchecked: f.IsUnchecked(),
 	}
 	for i := range s.Copies {
 		s.Copies[i].Damaged = f.Trust(&f.Copies[i]) == inode.Bad

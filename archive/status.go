@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"scoutfs/archive/activity"
+	"scoutfs/archive/copier"
 	"scoutfs/archive/inode"
 	"scoutfs/archive/maintenance"
 	"scoutfs/archive/policy"
@@ -27,13 +28,16 @@ type Status struct {
 
 	States    []Total      `json:"states"` // up to 20 s old
 	Owners    []OwnerUse   `json:"owners,omitempty"`
-	Queued    int64        `json:"queued"`              // inodes that agents have to look at
+	Queued    int64        `json:"queued"`              // the sum of the inodes of all jobs
 	OldestDue time.Time    `json:"oldest_due,omitzero"` // the earliest due time of the queued inodes
 	Waiting   int          `json:"waiting"`             // files for which programs of this mount wait
 	Requests  []Request    `json:"requests"`
 	Agents    int          `json:"agents"`
 	Members   []Member     `json:"members"`
 	Tasks     []TaskStatus `json:"tasks"`
+
+	// IsUncounted says that States and Owners lack files, which no agent has examined yet.
+	IsUncounted bool `json:"uncounted,omitempty"`
 
 	Verified []Verifications `json:"verified"` // the counts since the archive began; up to 10 s old
 
@@ -97,7 +101,7 @@ func (a *Archive) Status() (*Status, error) {
 }
 
 func (a *Archive) addWork(s *Status) error {
-	requests, err := recall.Requests(a.Queue)
+	requests, err := recall.Requests(a.Env.Volume, a.Queue)
 	if err != nil {
 		return err
 	}
@@ -115,14 +119,49 @@ func (a *Archive) addWork(s *Status) error {
 	if err != nil {
 		return err
 	}
+	unexamined := int64(0)
 	for _, j := range jobs {
+		if j.Destination == "" && a.Env.Since(j.Due) >= 0 {
+			unexamined += j.Files
+		}
 		if s.Queued += j.Files; s.OldestDue.IsZero() || j.Due.Before(s.OldestDue) {
 			s.OldestDue = j.Due
 		}
 	}
+	s.IsUncounted = unexamined > int64(s.Agents)*usualBacklog || a.isScanBehind(s.Agents > 0)
 	waiting, err := a.Env.Volume.Waiting()
 	s.Waiting = len(waiting)
 	return err
+}
+
+// usualBacklog is how many changed inodes an agent examines in a moment.
+const usualBacklog = 1000
+
+// isScanBehind reports whether the totals lack files that are not queued yet. It looks only at the
+// oldest changes. An agent is always a moment behind, which does not count.
+func (a *Archive) isScanBehind(hasAgent bool) bool {
+	at, err := copier.ReadCursor(a.Dir)
+	if err != nil || hasAgent {
+		return err != nil || at.Seq == 0
+	}
+	stable, err := a.Env.Volume.StableSeq()
+	if err != nil {
+		return true
+	}
+	list, err := a.Env.Volume.Changed(format.IocWalkEntry{Major: at.Seq, Ino: at.Ino}, stable, usualBacklog)
+	if err != nil || at.Seq == 0 && len(list) == usualBacklog {
+		return true
+	}
+	var inos []format.Ino
+	for _, e := range list {
+		inos = append(inos, e.Ino)
+	}
+	for f, err := range a.Inodes.Each(inos, inode.Brief) {
+		if err == nil && f.HasData() && !f.HasTotals() {
+			return true
+		}
+	}
+	return false
 }
 
 // statusTransfers is how many transfers a status names.

@@ -39,7 +39,7 @@ func (a *Archive) Top(context.Context) (*Activity, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, find := range []func([]state.WorkerNote) ([]activity.Transfer, error){a.unserved, a.queued, a.paused} {
+	for _, find := range []func([]state.WorkerNote) ([]Transfer, error){a.unserved, a.queued, a.paused, a.blocked} {
 		rows, err := find(workers)
 		if err != nil {
 			return nil, err
@@ -130,7 +130,8 @@ func (a *Archive) topOf(ctx context.Context, uid uint32) (*Activity, error) {
 	isUser := func(id *uint32) bool { return id != nil && *id == uid }
 	own := &Activity{Time: now.Time, Transfers: []Transfer{}}
 	for _, t := range now.Transfers {
-		if !isUser(t.Owner) && !isUser(t.User) && t.WaitsFor != activity.ForResume {
+		concernsAll := t.Kind == activity.Copy && t.Host == "" // a pause, or a destination that fails
+		if !isUser(t.Owner) && !isUser(t.User) && !concernsAll {
 			continue
 		}
 		if !isUser(t.Owner) {

@@ -254,13 +254,14 @@ func (u *userSession) eachReadable(q *userRequest, d inode.Detail, r *userReply,
 	}
 }
 
-func (u *userSession) list(q *userRequest, r *userReply) (failure error) {
+func (u *userSession) list(q *userRequest, r *userReply) error {
+	obstacles, failure := u.obstacles()
 	u.eachReadable(q, inode.Whole, r, func(f *inode.File) {
 		var positions map[format.Ino]int
 		if f.Offline > 0 && failure == nil {
 			positions, failure = u.recentPositions()
 		}
-		s := u.describe(f, positions)
+		s := u.describe(f, positions, obstacles)
 		s.Rule, _, _ = strings.Cut(s.Rule, " (") // its conditions can name the directories of others
 		r.Files[f.Ino] = s
 	})

@@ -36,8 +36,12 @@ func (v *Version) String() string {
 	if v.IsCurrent {
 		state = "current"
 	}
+	modified := "unknown"
+	if !v.Modified.IsZero() {
+		modified = v.Modified.Local().Format(time.RFC3339) // it names its zone, as the first time does
+	}
 	line := fmt.Sprintf("%s  %s  %12d bytes  modified %s  %s", catalog.FormatTime(v.Time), state, v.Size,
-		v.Modified.Local().Format(time.DateTime), text.SafeName(v.Path))
+		modified, text.SafeName(v.Path))
 	if v.IsMixed {
 		line += "  (mixed)"
 	}

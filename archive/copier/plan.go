@@ -3,6 +3,7 @@
 package copier
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -158,8 +159,47 @@ func horizon(p *policy.Policy) time.Duration {
 	return min(longest, century) + min(p.Objects.Wait.Duration, century) + maxSkew + time.Minute
 }
 
+// Obstacles is what keeps the agents from making copies.
+type Obstacles struct {
+	Of          map[string]string // a clause for each destination or source that is paused or fails
+	HasNoWorker bool
+}
+
+// explainCopy returns the next step of a file in one destination, or "".
+func explainCopy(e *env.Env, f *inode.File, want policy.Copy, o Obstacles) (step string) {
+	action, until := actionFor(e, f, want, false)
+	why := o.Of[want.To]
+	if origin := f.Origin(); origin != nil && len(f.Copies) == 1 {
+		why = cmp.Or(why, o.Of[origin.Destination])
+	}
+	if why == "" && o.HasNoWorker && action != awaitAge {
+		why = "no agent runs"
+	}
+	switch action {
+	case awaitAge:
+		step = fmt.Sprintf("copy to %s in %v, at the age of %v", want.To, -e.Since(until).Round(time.Second), want.Age)
+	case writeData:
+		step = "copy to " + want.To
+	case verifyCopy:
+		step = "verify the copy in " + want.To
+	case addDigest:
+		step = "record the SHA-256 in " + want.To
+	case writeEntry:
+		step = "copy its name and attributes to " + want.To
+	default:
+		return ""
+	}
+	if why != "" {
+		return step + ", but " + why
+	}
+	if action == writeData {
+		return step + " now"
+	}
+	return step
+}
+
 // Explain says what agents will do with a file.
-func Explain(e *env.Env, p *policy.Policy, f *inode.File) (next []string) {
+func Explain(e *env.Env, p *policy.Policy, f *inode.File, o Obstacles) (next []string) {
 	wanted := WantedCopies(p, f)
 	if f.IsForeign() {
 		return []string{"wait until 'scoutfs archive import' says where its data is"}
@@ -170,18 +210,8 @@ func Explain(e *env.Env, p *policy.Policy, f *inode.File) (next []string) {
 		next = append(next, "heal the online data at the next scrub")
 	}
 	for _, want := range wanted {
-		switch action, until := actionFor(e, f, want, false); action {
-		case awaitAge:
-			next = append(next, fmt.Sprintf("copy to %s in %v, at the age of %v", want.To,
-				-e.Since(until).Round(time.Second), want.Age))
-		case writeData:
-			next = append(next, "copy to "+want.To+" now")
-		case verifyCopy:
-			next = append(next, "verify the copy in "+want.To)
-		case addDigest:
-			next = append(next, "record the SHA-256 in "+want.To)
-		case writeEntry:
-			next = append(next, "keep names and attributes in "+want.To)
+		if step := explainCopy(e, f, want, o); step != "" {
+			next = append(next, step)
 		}
 	}
 	for _, c := range f.Expired() {

@@ -217,9 +217,12 @@ func (e *Env) Count(r *Report, size int64) { e.Add(r, Report{Files: 1, Bytes: si
 // FailureAdvice ends the message of each failure in the log.
 const FailureAdvice = "; fix the cause and repeat the command, or let an agent repeat it"
 
-// Fail counts and logs the failure of one entry, after which the task goes on.
+// Fail counts and logs the failure of one entry, after which the task goes on. The log leaves out
+// an entry that a pause or a signal has interrupted, since there is no cause to fix.
 func (e *Env) Fail(r *Report, msg, what string, err error) {
-	e.Log.Error(msg+FailureAdvice, "name", what, "err", err)
+	if !Is(err, context.Canceled) {
+		e.Log.Error(msg+FailureAdvice, "name", what, "err", err)
+	}
 	e.Add(r, Report{Failed: 1, Error: fmt.Sprintf("%.1000s: %.1000s", what, err)})
 }
 

@@ -140,6 +140,10 @@ func (m *Tasks) runIfDue(ctx context.Context, task string) error {
 		return nil
 	}
 	r, err := m.run(ctx, task, Options{}, true)
+	if ctx.Err() != nil {
+		m.env.Log.Info(task + " was interrupted, and is still due")
+		return err
+	}
 	m.env.Log.Info(task+" has ended", "files", r.Files, "bytes", r.Bytes, "objects", r.Objects, "failed", r.Failed)
 	return err
 }

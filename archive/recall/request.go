@@ -234,7 +234,7 @@ type Request struct {
 }
 
 // Requests returns the bulk recalls that are not done.
-func Requests(q *state.Queue) ([]Request, error) {
+func Requests(v env.Volume, q *state.Queue) ([]Request, error) {
 	list := []Request{}
 	jobs, err := q.All(state.RecallJob)
 	indexes := make(map[string]int)
@@ -244,8 +244,23 @@ func Requests(q *state.Queue) ([]Request, error) {
 			indexes[j.Group] = len(list)
 			list = append(list, Request{ID: j.Group, Position: position, Due: j.Due})
 		}
-		list[indexes[j.Group]].Files += j.Files
+		list[indexes[j.Group]].Files += j.Files - doneOf(v, q, j)
 		position += int(j.Length())
 	}
 	return list, err
+}
+
+// doneOf returns how many files of a job are back. A job stays whole until its last file is, so
+// only the files can tell. Those that cannot be read count as left.
+func doneOf(v env.Volume, q *state.Queue, j *state.Job) (done int64) {
+	if j.IsQueued() {
+		return 0
+	}
+	inos, _ := q.Inodes(j)
+	env.Together(v, inos, func(v env.Volume, _ int, ino format.Ino) {
+		if a, err := v.Peek(ino); err == nil && a.Offline == 0 {
+			done++
+		}
+	})
+	return done
 }

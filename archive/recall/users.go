@@ -26,6 +26,16 @@ func prefixOf(uid uint32) string { return fmt.Sprintf("u%d-", uid) }
 // IsRequestOf reports whether a user has made a request.
 func IsRequestOf(uid uint32, request string) bool { return strings.HasPrefix(request, prefixOf(uid)) }
 
+// Purpose says what the files are for if the agents have made a request themselves. It returns ""
+// for the request of a command.
+func Purpose(request string) string {
+	return map[string]string{
+		restGroup:          "that applications have read in part",
+		orderedGroup:       "that applications have asked for",
+		state.GatewayGroup: "that an S3 gateway has asked for",
+	}[request]
+}
+
 // isAgentsOwn reports whether an agent has made a job without a request.
 func isAgentsOwn(j *state.Job) bool { return j.Group == restGroup || j.Group == orderedGroup }
 

@@ -4,7 +4,7 @@ package state
 
 import (
 	"context"
-	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -32,7 +32,7 @@ type pausable struct {
 	stop         context.CancelCauseFunc
 }
 
-var errPaused = errors.New("the archive is paused")
+var errPaused = fmt.Errorf("the archive is paused: %w", context.Canceled)
 
 // ReadPauses returns the pauses that have not ended.
 func (d *Dir) ReadPauses() (Pauses, error) {
@@ -70,6 +70,16 @@ func (d *Dir) ObeyPauses() error {
 		}
 	}
 	return nil
+}
+
+// EndFor returns the end of the last pause that covers a destination.
+func (p Pauses) EndFor(destination string) (end time.Time, isPaused bool) {
+	own, hasOwn := p[destination]
+	all, hasAll := p[AllDestinations]
+	if hasOwn && (!hasAll || own.IsZero() || !all.IsZero() && own.After(all)) {
+		return own, true
+	}
+	return all, hasAll
 }
 
 func (p Pauses) cover(destinations []string) bool {

@@ -70,6 +70,9 @@ type Job struct {
 // Length returns how many places a recall takes in the queue, one for each object.
 func (j *Job) Length() int64 { return max(j.Objects, 1) }
 
+// IsQueued reports whether no worker had the job when it was listed.
+func (j *Job) IsQueued() bool { return j.isQueued }
+
 func jobName(s JobSpec, files int) string {
 	name := fmt.Sprintf("%s.%d.%s.%d.%s", s.Kind, s.Due.UnixMicro(), s.Group, files, env.RandomName())
 	if s.User != nil {

@@ -653,7 +653,17 @@ path, from the oldest on. To get one of them back, give the time and the path of
 to 'scoutfs archive undelete --at'. Users other than root see only their own files.`,
 		Example: "  scoutfs archive versions /mnt/archive/home/kim/thesis/main.tex",
 		RunE: onPast(func(a *archiveCall) error {
-			return failures(a.past.Versions(a.ctx, a.args[0], func(v *archive.Version) { a.print(v, "%v", v) }))
+			width := foldWidth(a.c.OutOrStdout())
+			found := func(v *archive.Version) { a.print(v, "%s", describeVersion(v, width)) }
+			return failures(a.past.Versions(a.ctx, a.args[0], found))
 		}),
 	}
+}
+
+func describeVersion(v *archive.Version, width int) string {
+	line := v.String()
+	if len(line) > width {
+		line = strings.Replace(line, "  modified ", "\n  modified ", 1)
+	}
+	return strings.TrimSuffix(fold(line, width, "  "), "\n")
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive"
+	"scoutfs/archive/recall"
 	"scoutfs/base/text"
 	"scoutfs/daemon/health"
 )
@@ -35,6 +36,7 @@ func newArchiveStatus() *cobra.Command {
 			sources, err := a.Sources()
 			if err == nil {
 				page := describeArchive(s, health.AgentUnit(a.args[0])) + describeSources(sources)
+				page = fold(page, foldWidth(c.OutOrStdout()), fmt.Sprintf("%12s", ""))
 				a.print(struct {
 					*archive.Status
 					Sources []archive.SourceStatus `json:"sources,omitempty"`
@@ -67,14 +69,24 @@ func describeArchive(s *archive.Status, unit string) string {
 	line("space", "%s of %s used, %.0f%%; release from %v%% down to %v%%", base(uint64(s.UsedBytes)),
 		base(uint64(s.TotalBytes)), 100*float64(s.UsedBytes)/float64(s.TotalBytes), s.High, s.Low)
 	for _, t := range s.States {
-		line(t.State, "%s, %s", plural(t.Files, "file"), base(uint64(t.Bytes)))
+		amount := plural(t.Files, "file") + ", " + base(uint64(t.Bytes))
+		if s.IsUncounted && t.Files == 0 {
+			amount = "not counted yet"
+		} else if s.IsUncounted {
+			amount += " counted so far"
+		}
+		line(t.State, "%s", amount)
+	}
+	if s.Agents == 0 {
+		line("", "these totals follow the changes only while an agent runs")
 	}
 	if s.UncheckedFiles > 0 {
 		line("unchecked", "%s, %s, without read checksums: see 'scoutfs archive ls --unchecked', and scrub them",
 			plural(s.UncheckedFiles, "file"), base(uint64(s.UncheckedBytes)))
 	}
 	for _, o := range s.Owners {
-		line(fmt.Sprint(o.Kind, " ", o.ID), "%s online of %s", base(uint64(o.OnlineBytes)), base(uint64(o.Bytes)))
+		line(fmt.Sprint(o.Kind, " ", o.ID), "%s in files, whose online blocks take %s", base(uint64(o.Bytes)),
+			base(uint64(o.OnlineBytes)))
 	}
 	for _, d := range s.Destinations {
 		if d.Counted.IsZero() {
@@ -84,8 +96,8 @@ func describeArchive(s *archive.Status, unit string) string {
 				base(uint64(d.Bytes)), base(uint64(d.NeededBytes)), clock(d.Counted))
 		}
 	}
-	if s.Queued > 0 {
-		line("queue", "%s, the first due at %s", plural(s.Queued, "inode"), clock(s.OldestDue))
+	if s.Queued > 0 { // that sum counts a file once for each of its jobs
+		line("queue", "the first job is due at %s", clock(s.OldestDue))
 	}
 	line("waiting", "programs of this mount wait for %s", plural(int64(s.Waiting), "file"))
 	for _, t := range s.Transfers {
@@ -98,7 +110,8 @@ func describeArchive(s *archive.Status, unit string) string {
 		line("paused", "%v", p)
 	}
 	for _, q := range s.Requests {
-		line("request", "%s: %s left, position %d", q.ID, plural(q.Files, "file"), q.Position)
+		files := strings.TrimSpace(plural(q.Files, "file") + " left " + recall.Purpose(q.ID))
+		line("request", "%s: %s, position %d", q.ID, files, q.Position)
 	}
 	for _, t := range s.Tasks {
 		last, next := "not yet", "switched off"
@@ -139,6 +152,7 @@ func isMistake(f policyFinding) bool { return f.Severity == "mistake" }
 // list prints each file of the arguments, in the lines that describe returns.
 func (a *archiveCall) list(first listedFile, describe func(*archive.FileStatus) []string) error {
 	onlyUnchecked, _ := a.c.Flags().GetBool("unchecked") // only ls has the option
+	width := foldWidth(a.c.OutOrStdout())
 	err := failures(a.files.List(a.ctx, a.args, func(s *archive.FileStatus) error {
 		if onlyUnchecked && !s.IsUnchecked {
 			return nil
@@ -148,7 +162,7 @@ func (a *archiveCall) list(first listedFile, describe func(*archive.FileStatus) 
 			lines[i] = text.SafeLine(line)
 		}
 		file := listedFile{s, notText([]byte(s.Path)), first.Findings, first.Downloads, first.Summary}
-		a.print(file, "%s", strings.Join(lines, "\n"))
+		a.print(file, "%s", strings.TrimSuffix(fold(strings.Join(lines, "\n"), width, "    "), "\n"))
 		first = listedFile{}
 		return nil
 	}))

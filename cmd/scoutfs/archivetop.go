@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive"
+	"scoutfs/archive/recall"
 	"scoutfs/base/syncs"
 	"scoutfs/base/text"
 	"scoutfs/host/owners"
@@ -99,11 +100,16 @@ func describeActivity(now *archive.Activity, width int) string {
 		if t.SecondsLeft > 0 {
 			left = shortDuration(float64(t.SecondsLeft - 1))
 		}
+		done, size, rate := "-", "-", "-" // a transfer that has not begun may not know its size
+		if t.Bytes > 0 {
+			done = base(uint64(t.BytesDone))
+			size = base(uint64(t.Bytes))
+			rate = base(uint64(t.Rate))
+		}
 		host, _, _ := strings.Cut(t.Host, ".")
 		user := userName(cmp.Or(t.User, t.Owner))
-		fmt.Fprintf(&page, row, t.Kind, cell(host, 11), cell(t.Destination, 12), cell(user, 10),
-			base(uint64(t.BytesDone)), base(uint64(t.Bytes)), base(uint64(t.Rate)), left)
-		fmt.Fprintf(&page, "  %s\n", describeSubject(&t, width-2))
+		fmt.Fprintf(&page, row, t.Kind, cell(host, 11), cell(t.Destination, 12), cell(user, 10), done, size, rate, left)
+		page.WriteString(fold("  "+describeSubject(&t, width-2), width, "  "))
 	}
 	return page.String()
 }
@@ -113,7 +119,7 @@ func describeSubject(t *archive.Transfer, width int) string {
 	var notes []string
 	switch {
 	case t.Path == "" && t.Request != "":
-		notes = append(notes, plural(t.Files, "file")+" of request "+t.Request)
+		notes = append(notes, plural(t.Files, "file")+" "+cmp.Or(recall.Purpose(t.Request), "of request "+t.Request))
 	case t.Files > 1 && t.FilesDone > 0:
 		notes = append(notes, fmt.Sprintf("%d of %d files done", t.FilesDone, t.Files))
 	case t.Files > 1 || t.Files == 1 && t.Path == "":

@@ -134,7 +134,7 @@ func runHealth(c *cobra.Command, runDir string) (err error) {
 	if wantsJSON(c) {
 		err = printJSON(c.OutOrStdout(), r)
 	} else {
-		err = r.print(c.OutOrStdout())
+		err = r.print(c.OutOrStdout(), foldWidth(c.OutOrStdout()))
 	}
 	if err != nil {
 		return &exitError{int(health.Unknown), err}
@@ -145,22 +145,25 @@ func runHealth(c *cobra.Command, runDir string) (err error) {
 	return nil
 }
 
-func (r *healthReport) print(w io.Writer) error {
+func (r *healthReport) print(w io.Writer, width int) error {
 	var codes []string
 	var details strings.Builder
+	add := func(severity string, f health.Finding) {
+		line := fmt.Sprintf("%s %s %s: %s", severity, f.Code, text.SafeName(f.Dir), text.SafeLine(f.Message))
+		details.WriteString(fold(line, width, "    ") + foldCommand("  run: "+text.SafeLine(f.Command), width, "    "))
+	}
 	for _, f := range r.Findings {
 		codes = append(codes, f.Code)
-		fmt.Fprintf(&details, "%s %s %s: %s\n  run: %s\n", f.Severity, f.Code, text.SafeName(f.Dir),
-			text.SafeLine(f.Message), text.SafeLine(f.Command))
+		add(f.Severity.String(), f)
 	}
 	for _, f := range r.Notices {
-		fmt.Fprintf(&details, "notice %s %s: %s\n  run: %s\n", f.Code, text.SafeName(f.Dir),
-			text.SafeLine(f.Message), text.SafeLine(f.Command))
+		add("notice", f)
 	}
 	summary := strings.Join(slices.Compact(codes), ", ") + text.SafeLine(r.Error)
 	if r.Status == health.OK {
 		summary = text.SafeName(cmp.Or(strings.Join(r.Mounts, ", "), "tape"))
 	}
-	_, err := fmt.Fprintf(w, "SCOUTFS %s: %s\n%s", strings.ToUpper(r.Status.String()), summary, details.String())
+	head := fmt.Sprintf("SCOUTFS %s: %s", strings.ToUpper(r.Status.String()), summary)
+	_, err := io.WriteString(w, fold(head, width, "    ")+details.String())
 	return err
 }

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
+	"strings"
 	"syscall"
 	"text/tabwriter"
 	"time"
@@ -92,7 +94,7 @@ func runMounts(c *cobra.Command, runDir string) error {
 	if wantsJSON(c) {
 		return printJSON(c.OutOrStdout(), f.Vitals.Mounts)
 	}
-	return printMounts(c.OutOrStdout(), f.Vitals.Mounts)
+	return printMounts(c.OutOrStdout(), f.Vitals.Mounts, foldWidth(c.OutOrStdout()))
 }
 
 // liveRecordOf returns the mount that a command names, if its daemon lives.
@@ -118,9 +120,8 @@ func deadDaemon(r *rundir.Record) error {
 	return fmt.Errorf("the daemon of %s is dead: unmount and mount again: %w", r.Dir, syscall.ENOTCONN)
 }
 
-func printMounts(w io.Writer, peers []mount.Peer) error {
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "RID\tHOST\tADDRESS\tROLE\tVERSION\tAGE\tLAG\tCLOCK\tAGENT")
+func printMounts(w io.Writer, peers []mount.Peer, width int) error {
+	rows := [][]string{{"RID", "HOST", "ADDRESS", "ROLE", "VERSION", "AGE", "LAG", "CLOCK", "AGENT"}}
 	for _, p := range peers {
 		age, lag, clock, agent := "-", "no answer", "-", "-"
 		if p.Self {
@@ -143,8 +144,33 @@ func printMounts(w io.Writer, peers []mount.Peer) error {
 		if p.FenceAgent != nil {
 			agent = map[bool]string{true: "runs", false: "none"}[*p.FenceAgent]
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
-			p.Rid, cmp.Or(p.Host, "-"), p.Address, p.Role, p.Version, age, lag, clock, agent)
+		rows = append(rows, []string{p.Rid, cmp.Or(p.Host, "-"), p.Address, p.Role, p.Version, age, lag, clock, agent})
 	}
-	return table.Flush()
+	_, err := io.WriteString(w, splitTable(rows, width))
+	return err
+}
+
+// splitTable puts the columns that do not fit into further tables, which repeat the first column.
+func splitTable(rows [][]string, width int) string {
+	render := func(first, end int) (page string, fits bool) {
+		var b strings.Builder
+		table := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+		for _, row := range rows {
+			fmt.Fprintln(table, row[0]+"\t"+strings.Join(row[first:end], "\t"))
+		}
+		_ = table.Flush() // a builder does not fail
+		page = b.String()
+		return page, !slices.ContainsFunc(strings.Split(page, "\n"), func(line string) bool { return len(line) > width })
+	}
+	var tables []string
+	for first, end := 1, len(rows[0]); first < end; {
+		if page, fits := render(first, end); fits || end == first+1 {
+			tables = append(tables, page)
+			first = end
+			end = len(rows[0])
+		} else {
+			end--
+		}
+	}
+	return strings.Join(tables, "\n")
 }

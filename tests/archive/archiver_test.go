@@ -153,7 +153,8 @@ func TestArchiverPolicy(t *testing.T) {
 		mkdir scratch; for f in scratch/a b.keep young; do echo $f > $f; done
 		rule 'path = "scratch"\nno_archive = true'; rule 'name = "*.keep"\nno_release = true\ncopies = [{to = "copy2"}]'
 		rule 'name = "young"\ncopies = [{to = "copy1"}, {to = "copy2", age = "1h"}]'
-		says 'noarchive by rule 1 \(path = scratch\): never' A check scratch; says 'copy to copy1 now; copy to copy2 in ' A check young
+		says 'noarchive by rule 1 \(path = scratch\): never' A check scratch
+		says 'copy to copy1, but no agent runs; copy to copy2 in ' A check young
 		says '^warning: rule [0-9]: .*"scratc".*matches nothing' A check --policy <(sed 's/"scratch"$/"scratc"/' $policy) young
 		refuses '"path":.*"findings":.*"severity":"mistake"' A check --json --policy <(sed s/copy2/other/ $policy) young
 		cp $policy ../good; echo 'colour = 1' >> $policy
@@ -164,7 +165,7 @@ func TestArchiverPolicy(t *testing.T) {
 
 		setting by '["user"]'; mkdir q; for i in 1 2 3; do random 100k q/$i; done; chown -R 500 q; A run --once .; A release q
 		scoutfs quota-add -p . -r '1 7701,L,- 2,L,- 0,U,- D 250000 -'
-		soon says 'user 500 +0.00B online of 300.00KB' A status
+		soon says 'user 500 +300.00KB in files, whose online blocks take 0.00B' A status
 		refuses '1 failure.*user 500 would have more than 250000 bytes online' A stage q`)
 }
 

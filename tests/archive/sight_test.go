@@ -19,7 +19,7 @@ func TestArchiveSight(t *testing.T) {
 	`
 	a.Do(helpers + `
 		mkdir -m 755 set; random 3000000 set/ocean; random 3000000 set/sea; chown 47113 set/*
-		says 'ocean  .next: copy to copy1 now.*; copy to copy2 now' A ls set/ocean
+		says 'ocean  .next: copy to copy1, but no agent runs; copy to copy2, but no' A ls set/ocean
 		says 'copied 2 files' A run --now .; A release set
 		printf '[limits]\ncopy1 = { read = "00:00,4K" }\ncopy2 = { read = "4K" }\n' >> $policy`)
 	a.Agent()
@@ -42,4 +42,31 @@ func TestArchiveSight(t *testing.T) {
 		shows 'policy .*[+] .limits.' A log --kind policy .
 		refuses 'is not before' A log --since 1h --until 2h .; refuses 'copy1, copy2' A log --destination Copy1 .
 		refuses 'as root' U scoutfs archive log .; refuses 'Permission denied' U ls .scoutfs-archive/log`)
+}
+
+// The displays name what a file waits for, and fit into a terminal of 80 columns.
+func TestArchiveDisplaysOnTerminal(t *testing.T) {
+	a := NewArchiver(NewVolume(t).Mount())
+	const helpers = `
+		U='setpriv --reuid 47113 --regid 47113 --clear-groups'
+		screen() { script -qc "stty cols 80 rows 50; $*" /dev/null < /dev/null | tr -d '\r' | sed 's/\x1b\[K//g'; }
+		fits() {
+			screen "${@:2}" > ../screen; cat ../screen
+			awk 'length > 80 && NF > 1 { exit 1 }' ../screen; tr -s ' \n' ' ' < ../screen | grep -Eq "$1"
+		}
+	`
+	a.Do(helpers + `
+		echo first > old; A run --now .; echo second > old; A run --now .
+		TZ=Asia/Tokyo fits '[+]09:00 current 7 bytes modified [^ ]*[+]09:00 ' scoutfs archive versions old
+		fits 'NONE runs, so nothing is copied' scoutfs archive status .
+		fits 'AGENT' scoutfs mounts -p .
+		A pause .; echo results > file; chown 47113 file`)
+	a.Agent()
+	a.Do(helpers + `
+		soon says paused $U scoutfs archive ls file
+		fits 'next: copy to copy1.*, but the administrator has paused it' $U scoutfs archive ls file
+		fits 'copy to copy2.*, but the administrator has paused it' 'scoutfs archive check file 2> /dev/null'
+		fits '1 waiting.* - - - - waits for the end of the pause' $U scoutfs archive top -n 1 .
+		soon says archive_paused sh -c 'scoutfs health -p .; true'
+		fits 'paused until .scoutfs archive resume' scoutfs health -p .`)
 }
