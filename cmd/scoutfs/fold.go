@@ -5,20 +5,31 @@ package main
 import (
 	"io"
 	"math"
+	"os"
 	"regexp"
+	"strconv"
 	"strings"
 
 	"github.com/rivo/uniseg"
+
+	"scoutfs/host/process"
 )
 
-// These match a word with the spaces before it. A quoted name or command is one word.
+// These match a word with the spaces before it. A short text in quotes is one word, and for a shell
+// a long one is too.
 var (
-	proseWord = regexp.MustCompile(` *(?:"(?:\\.|[^"])*"|'[^']{0,50}')?[^ ]*`)
+	proseWord = regexp.MustCompile(` *(?:"[^"]{0,50}"|'[^']{0,50}')?[^ ]*`)
 	shellWord = regexp.MustCompile(` *(?:"(?:\\.|[^"])*"|'[^']*'|\\.|[^ ])+`)
 )
 
+// widthEnv gives the child of [bounded], which cannot see the terminal, the width for its output.
+const widthEnv = "SCOUTFS_CHILD_WIDTH"
+
 // foldWidth returns the width of a terminal. In a pipe, programs expect whole lines.
 func foldWidth(w io.Writer) int {
+	if width, err := strconv.Atoi(os.Getenv(widthEnv)); err == nil && process.IsChild() {
+		return width
+	}
 	if isTerminal(w) {
 		return columnsOf(w)
 	}

@@ -145,6 +145,7 @@ func inChild() bool { return !isProgram || process.IsChild() }
 // bounded runs the program's own command line in a child and prints the child's output. It returns
 // the errors of [process.RunChild].
 func bounded(c *cobra.Command, limit time.Duration) error {
+	_ = os.Setenv(widthEnv, fmt.Sprint(foldWidth(c.OutOrStdout()))) // the name and the value are valid
 	r, err := process.RunChild(os.Args, limit)
 	if err != nil {
 		return err

@@ -69,7 +69,7 @@ func runGuide(t *testing.T, name, first string, cues ...Cue) {
 
 func TestGuideArchive(t *testing.T) {
 	runGuide(t, "archive.md", mounted,
-		Cue{Command: "archive status", Until: `\npending +1 file.*\nqueue `, AnyNumber: true, Ignore: `inodes?`, Before: `
+		Cue{Command: "archive status", Until: `\npending +1 file.*\nqueue `, AnyNumber: true, Before: `
 			sed -i 's/^copies = /fixity = "sha256"\n&/' $policy
 			make_projects; A run --now $M; A dump $M; A release $M/projects/2019/run1.nc
 			data 300K $M/projects/report.pdf; sync $M; agent`},
