@@ -39,8 +39,11 @@ func TestUserSeesWhatAFileWaitsFor(t *testing.T) {
 				t.Errorf("ls says %q, %v, want %q", next, err, step)
 			}
 			now, err := u.Top(t.Context())
-			if err != nil || len(now.Transfers) != 1 || now.Transfers[0].Destination+": "+now.Transfers[0].WaitsFor != row {
-				t.Errorf("top shows %+v, %v, want %q", now, err, row)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if list := now.Transfers; len(list) != 1 || list[0].Destination+": "+list[0].WaitsFor != row {
+				t.Errorf("top shows %+v, want %q", list, row)
 			}
 		}
 		expect("copy to copy1, but the administrator has paused it", ": the end of the pause")
@@ -130,7 +133,7 @@ func TestPauseDuringDumpLogsNoError(t *testing.T) {
 			w.Run(pause(Pause{}))
 			time.Sleep(time.Minute)
 			log := p.Log()[before:]
-			if strings.Contains(log, "ERROR") || strings.Contains(log, "WARN") || !strings.Contains(log, "interrupted") {
+			if strings.Count(log, "level=INFO") != strings.Count(log, "\n") || !strings.Contains(log, "interrupted") {
 				t.Errorf("a pause during %s logs:\n%s", op, log)
 			}
 			if failing := w.Status().Members[0].Failing; len(failing) > 0 {

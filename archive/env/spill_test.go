@@ -16,7 +16,7 @@ func (wholeHost) Contains(string) bool { return true }
 
 func TestTemporaryFilesAvoidTheVolume(t *testing.T) {
 	store := func(dir string) error {
-		o := New(wholeHost{}, nil, nil).Spill
+		o := New(wholeHost{}, nil).Spill
 		o.Dir = dir
 		o.Memory = 1
 		s := spill.New(o)

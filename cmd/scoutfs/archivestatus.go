@@ -69,13 +69,7 @@ func describeArchive(s *archive.Status, unit string) string {
 	line("space", "%s of %s used, %.0f%%; release from %v%% down to %v%%", base(uint64(s.UsedBytes)),
 		base(uint64(s.TotalBytes)), 100*float64(s.UsedBytes)/float64(s.TotalBytes), s.High, s.Low)
 	for _, t := range s.States {
-		amount := plural(t.Files, "file") + ", " + base(uint64(t.Bytes))
-		if s.IsUncounted && t.Files == 0 {
-			amount = "not counted yet"
-		} else if s.IsUncounted {
-			amount += " counted so far"
-		}
-		line(t.State, "%s", amount)
+		line(t.State, "%s", describeTotal(t, s.IsUncounted))
 	}
 	if s.Agents == 0 {
 		line("", "these totals follow the changes only while an agent runs")
@@ -132,6 +126,17 @@ func describeArchive(s *archive.Status, unit string) string {
 	return page.String()
 }
 
+func describeTotal(t archive.Total, isUncounted bool) string {
+	amount := plural(t.Files, "file") + ", " + base(uint64(t.Bytes))
+	switch {
+	case !isUncounted:
+		return amount
+	case t.Files == 0:
+		return "not counted yet"
+	}
+	return amount + " counted so far"
+}
+
 // listedFile is a line of --json. Programs expect a file on each line, so the findings of a check
 // are a field of the first one.
 type listedFile struct {
@@ -160,9 +165,12 @@ func (a *archiveCall) list(first listedFile, describe func(*archive.FileStatus) 
 		lines := describe(s)
 		for i, line := range lines {
 			lines[i] = text.SafeLine(line)
+			if isRow := i == 0 && a.c.Name() == "ls"; !isRow {
+				lines[i] = strings.TrimSuffix(fold(lines[i], width, "    "), "\n")
+			}
 		}
 		file := listedFile{s, notText([]byte(s.Path)), first.Findings, first.Downloads, first.Summary}
-		a.print(file, "%s", strings.TrimSuffix(fold(strings.Join(lines, "\n"), width, "    "), "\n"))
+		a.print(file, "%s", strings.Join(lines, "\n"))
 		first = listedFile{}
 		return nil
 	}))

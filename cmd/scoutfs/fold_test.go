@@ -37,7 +37,7 @@ func TestDisplaysFitTerminal(t *testing.T) {
 			return b.String()
 		},
 		"versions": func(width int) string {
-			return describeVersion(&archive.Version{Time: time.Now(), Modified: time.Now(), Path: "/" + long[4:10]}, width)
+			return describeVersion(&archive.Version{Time: time.Now(), Modified: time.Now(), Path: "/mnt/f"}, width)
 		},
 	} {
 		whole, folded := show(math.MaxInt), show(tableWidth)

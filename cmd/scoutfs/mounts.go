@@ -159,8 +159,8 @@ func splitTable(rows [][]string, width int) string {
 			fmt.Fprintln(table, row[0]+"\t"+strings.Join(row[first:end], "\t"))
 		}
 		_ = table.Flush() // a builder does not fail
-		page = b.String()
-		return page, !slices.ContainsFunc(strings.Split(page, "\n"), func(line string) bool { return len(line) > width })
+		isWide := func(line string) bool { return len(line) > width }
+		return b.String(), !slices.ContainsFunc(strings.Split(b.String(), "\n"), isWide)
 	}
 	var tables []string
 	for first, end := 1, len(rows[0]); first < end; {

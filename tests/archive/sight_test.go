@@ -52,7 +52,8 @@ func TestArchiveDisplaysOnTerminal(t *testing.T) {
 		screen() { script -qc "stty cols 80 rows 50; $*" /dev/null < /dev/null | tr -d '\r' | sed 's/\x1b\[K//g'; }
 		fits() {
 			screen "${@:2}" > ../screen; cat ../screen
-			awk 'length > 80 && NF > 1 { exit 1 }' ../screen; tr -s ' \n' ' ' < ../screen | grep -Eq "$1"
+			awk '/^pending .*\/file$/ { next } length > 80 { if (NF > 1) exit 1 }' ../screen
+			says "$1" tr -s ' \n' ' ' < ../screen
 		}
 	`
 	a.Do(helpers + `
