@@ -100,3 +100,20 @@ func TestProgressCountsNoJobs(t *testing.T) {
 			Progress{Files: 1, Bytes: 2000, TotalFiles: 1, TotalBytes: 2000})
 	})
 }
+
+func TestProgressLeavesOutHeaders(t *testing.T) {
+	Simulate(t, func(t *testing.T, w *World) {
+		const files, size = 20, 10
+		OneCopy(w)
+		for i := range files {
+			w.Write(fmt.Sprint("f", i), Contents("f", size))
+		}
+		w.Run(RunNow)
+		p := w.Process()
+		p.Env.Meter = new(Meter) // it has no total that would hide a surplus
+		if err := FailureOf(RunIn(p, Task("verify"))); err != nil {
+			t.Fatal(err)
+		}
+		expectProgress(t, "verify", p.Env.Meter.Read(), Progress{Files: files, Bytes: files * size})
+	})
+}

@@ -204,10 +204,7 @@ func (c *Copier) readCopies(ctx context.Context, at destination.Place, items []*
 	}
 	ctx, live := c.env.Show(ctx, activity.Verify, 0, dataOf(items))
 	defer live.End()
-	from.Pace = func(n int) error {
-		live.Advance(n)
-		return nil
-	}
+	from.Progress = live.Advance
 	for _, it := range items {
 		live.Reach(it.Path(), it.UID, at.Destination)
 		err := from.CheckPieces(ctx, it.copy)

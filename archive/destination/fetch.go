@@ -77,6 +77,9 @@ type Fetcher struct {
 	// Pace is called with the number of bytes of each read, also between copies. Its error ends the
 	// reading. It may be nil.
 	Pace func(n int) error
+	// Progress is told of the same bytes, without those between copies. It may be nil.
+	Progress  func(n int)
+	isBetween bool
 	// IsHasty gives the requests that start from now on the time limit of [Set.Hasty].
 	IsHasty bool
 	// Haste is for the same requests, if their reader has another copy to turn to. It may be nil.
@@ -183,6 +186,7 @@ func (f *Fetcher) Close() {
 func (f *Fetcher) Beside() *Fetcher {
 	other := f.set.NewFetcher()
 	other.Pace = f.Pace
+	other.Progress = f.Progress
 	other.IsHasty = f.IsHasty
 	other.Haste = f.Haste
 	other.LeavesCold = f.LeavesCold
@@ -285,9 +289,11 @@ func (f *Fetcher) seekTo(ctx context.Context, at Place, r container.Range, until
 			f.pos = f.ranges.skipTowards(r.Off)
 		}
 		var err error
+		f.isBetween = true
 		for err == nil && f.pos < r.Off {
 			_, err = f.next(ctx, min(r.Off-f.pos, pieceSize))
 		}
+		f.isBetween = false
 		if !IsLost(err) || f.errs[at] != nil { // otherwise the damage is before this copy
 			return err
 		}
@@ -354,8 +360,11 @@ func (f *Fetcher) next(ctx context.Context, n int64) ([]byte, error) {
 	return f.buf[:n], f.fill(ctx, f.buf[:n])
 }
 
-// pace calls Pace, which takes at most pieceSize at a time.
+// pace calls Progress, and Pace, which takes at most pieceSize at a time.
 func (f *Fetcher) pace(n int) error {
+	if f.Progress != nil && !f.isBetween {
+		f.Progress(n)
+	}
 	if f.Pace == nil {
 		return nil
 	}

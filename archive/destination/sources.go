@@ -114,8 +114,8 @@ func (f *Fetcher) readOrigin(ctx context.Context, w io.WriterAt, c *container.Co
 		m, err = r.Read(r.dog.ctx, container.WriterFunc(func(b []byte, off int64) error {
 			r.dog.pause()
 			defer r.dog.restart(0)
-			if _, own = w.WriteAt(b, off); own == nil && f.Pace != nil {
-				own = f.Pace(len(b))
+			if _, own = w.WriteAt(b, off); own == nil {
+				own = f.pace(len(b))
 			}
 			return own
 		}), c, NewSum(c))

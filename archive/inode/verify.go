@@ -90,12 +90,12 @@ func (v *verification) verify(ctx context.Context, list []Check) {
 	}
 	ctx, live := v.env.Show(ctx, activity.Verify, 0, total)
 	defer live.End()
-	from.Pace = func(n int) error {
+	from.Pace = v.pace
+	from.Progress = func(n int) {
 		live.Advance(n)
-		if v.pace == nil {
-			return nil
+		if activity.CauseOf(ctx).Name == "verify" { // other commands count other data
+			v.env.MeterFor(ctx).Advance(int64(n))
 		}
-		return v.pace(n)
 	}
 	for len(list) > 0 && ctx.Err() == nil {
 		n := leadingObject(list)

@@ -66,11 +66,7 @@ func (m *Tasks) verify(ctx context.Context, o Options, isScheduled bool, r *env.
 		}
 		space := spill.New(m.env.Spill).OrMemory()
 		defer space.Close()
-		v := &verifier{Tasks: m, name: name, olderThan: olderThan, report: r, seen: space.NewMap()}
-		v.pace = func(n int) error {
-			m.env.MeterFor(ctx).Advance(int64(n))
-			return pace(n)
-		}
+		v := &verifier{Tasks: m, name: name, olderThan: olderThan, pace: pace, report: r, seen: space.NewMap()}
 		var walked env.Report
 		walkErr := v.run(ctx, o.Paths, &walked)
 		cold.Add(v.cold)

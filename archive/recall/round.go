@@ -38,10 +38,10 @@ func (r *Recaller) tryFirst(ctx context.Context, list []*recall, o options, done
 	slices.SortFunc(list, func(x, y *recall) int { return destination.Compare(x.untried[0].Copy, y.untried[0].Copy) })
 	ctx, live := r.show(ctx, list, o)
 	defer live.End()
-	from.Pace = func(n int) error {
+	from.Pace = o.pace
+	from.Progress = func(n int) {
 		r.env.MeterFor(ctx).Advance(int64(n))
 		live.Advance(n)
-		return o.pace(n)
 	}
 	for _, rc := range list {
 		from.Announce(rc.untried[0].Copy)

@@ -21,8 +21,10 @@ const (
 	redrawInterval = 500 * time.Millisecond
 	// rateReadings is how many of the last readings give the rate.
 	rateReadings = 20
-	maxPrinted   = 1000
-	clearLine    = "\r\x1b[K"
+	// fileCost is how many bytes take about as much time as a file does besides its own bytes.
+	fileCost   = 64 << 10
+	maxPrinted = 1000
+	clearLine  = "\r\x1b[K"
 )
 
 // console shows the progress of an archive command on the last line of a terminal, and its warnings
@@ -100,16 +102,16 @@ func describeProgress(readings []archive.Progress, passed time.Duration) string 
 	} else {
 		line += fmt.Sprintf(", %.0f files/s", float64(max(now.Files-first.Files, 0))/seconds)
 	}
-	if gain := shareDone(now, now) - shareDone(first, now); gain > 0 {
+	// Small files are finished a whole object at a time, and their bytes say little about the rest.
+	isMeasured := now.Files > first.Files || now.TotalBytes >= now.TotalFiles*fileCost
+	if gain := shareDone(now, now) - shareDone(first, now); gain > 0 && isMeasured {
 		line += ", " + shortDuration(seconds*(1-shareDone(now, now))/gain) + " left"
 	}
 	return line
 }
 
-// shareDone returns the share of the totals of another reading that p has done. Besides its bytes,
-// a file costs about as much time as fileCost more of them.
+// shareDone returns the share of the totals of another reading that p has done.
 func shareDone(p, totals archive.Progress) float64 {
-	const fileCost = 64 << 10
 	if totals.TotalFiles == 0 {
 		return 0
 	}

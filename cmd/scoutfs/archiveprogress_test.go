@@ -79,3 +79,10 @@ func TestArchiveTablesFit(t *testing.T) {
 		}
 	}
 }
+
+func TestBytesOfSmallFilesGiveNoTimeLeft(t *testing.T) {
+	readings := []archive.Progress{{}, {Bytes: 100, TotalFiles: 1000, TotalBytes: 1000}}
+	if line := describeProgress(readings, time.Second); strings.Contains(line, "left") {
+		t.Errorf("the line is %q", line)
+	}
+}
