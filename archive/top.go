@@ -39,7 +39,7 @@ func (a *Archive) Top(context.Context) (*Activity, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, find := range []func([]state.WorkerNote) ([]activity.Transfer, error){a.unserved, a.queued, a.paused} {
+	for _, find := range []func([]state.WorkerNote) ([]Transfer, error){a.unserved, a.queued, a.paused, a.blocked} {
 		rows, err := find(workers)
 		if err != nil {
 			return nil, err
@@ -72,9 +72,9 @@ func (a *Archive) unserved(workers []state.WorkerNote) (rows []activity.Transfer
 		if user, err := v.WaitingUser(ino); err == nil {
 			row.User = &user
 		}
-		if st, err := v.Stat(ino); err == nil {
+		if st, err := v.Peek(ino); err == nil {
 			row.Owner = &st.UID
-			row.Bytes = int64(st.Size)
+			row.Bytes = min(st.Size, st.Offline)
 		}
 		rows = append(rows, row)
 	}
@@ -130,7 +130,8 @@ func (a *Archive) topOf(ctx context.Context, uid uint32) (*Activity, error) {
 	isUser := func(id *uint32) bool { return id != nil && *id == uid }
 	own := &Activity{Time: now.Time, Transfers: []Transfer{}}
 	for _, t := range now.Transfers {
-		if !isUser(t.Owner) && !isUser(t.User) && t.WaitsFor != activity.ForResume {
+		concernsAll := t.Kind == activity.Copy && t.Host == "" // a pause, or a destination that fails
+		if !isUser(t.Owner) && !isUser(t.User) && !concernsAll {
 			continue
 		}
 		if !isUser(t.Owner) {
@@ -163,22 +164,15 @@ func (u *User) Top(ctx context.Context) (*Activity, error) {
 
 // newEnv returns the surroundings of a command. v may be nil.
 func newEnv(v env.Volume, o Options) *env.Env {
-	e := env.New(v, o.Log, o.Progress)
-	if o.Meter != nil {
-		e.Meter = o.Meter
-		report := e.Progress
-		e.Progress = func(n int64) {
-			e.Meter.Advance(n)
-			report(n)
-		}
-	}
+	e := env.New(v, o.Log)
+	e.Meter = o.Meter
 	return e
 }
 
 // follower returns the progress function of [Archive.Await] that also feeds the meter. reports
 // returns what the workers have done for the request.
 func follower(e *env.Env, p *Plan, reports func() map[string]activity.Amount, progress func(int64)) func(int64) {
-	request := activity.Request{Total: activity.Amount{Files: p.Files, Bytes: p.Bytes}}
+	request := activity.Request{Total: activity.Amount{Files: p.Files, Bytes: p.Data}}
 	e.Meter.Set(activity.Amount{}, request.Total)
 	return func(queued int64) {
 		done := request.Update(reports(), queued)

@@ -59,12 +59,11 @@ type Env struct {
 	// Dates is the administrator's choice for a restore or a mount of a past time.
 	Dates Dates
 
-	Log      *slog.Logger
-	Rare     *stats.RateLog    // the log for messages that may repeat without end
-	Progress func(bytes int64) // is told of file data that was processed
-	Meter    *activity.Meter   // the progress of the command; nil in an agent
-	Board    activity.Board    // see [Env.Show]
-	Events   activity.Events   // see [Env.Record]
+	Log    *slog.Logger
+	Rare   *stats.RateLog  // the log for messages that may repeat without end
+	Meter  *activity.Meter // the progress of the command; nil in an agent
+	Board  activity.Board  // see [Env.Show]
+	Events activity.Events // see [Env.Record]
 
 	reports   sync.Mutex
 	hasNoView atomic.Bool // the last view has failed, and the log says so
@@ -98,14 +97,11 @@ type Uptime struct {
 	Elapsed time.Duration `json:"elapsed"`
 }
 
-// New returns the surroundings of this process. log and progress may be nil. The caller sets
-// OpenView and Projects.
-func New(v Volume, log *slog.Logger, progress func(int64)) *Env {
+// New returns the surroundings of this process. log may be nil. The caller sets OpenView and
+// Projects.
+func New(v Volume, log *slog.Logger) *Env {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
-	}
-	if progress == nil {
-		progress = func(int64) {}
 	}
 	host, _ := os.Hostname()
 	boot, _ := procfs.BootID()
@@ -127,7 +123,6 @@ func New(v Volume, log *slog.Logger, progress func(int64)) *Env {
 	return &Env{
 		Uptime: uptime, Host: thisHost(), Spill: temp, OpenSource: openSource, FileSystemOf: fileSystemOf,
 		Volume: v, OpenStore: objects.Open, Now: time.Now, Process: self, Log: log, Rare: stats.NewRateLog(log),
-		Progress: progress,
 	}
 }
 
@@ -222,9 +217,12 @@ func (e *Env) Count(r *Report, size int64) { e.Add(r, Report{Files: 1, Bytes: si
 // FailureAdvice ends the message of each failure in the log.
 const FailureAdvice = "; fix the cause and repeat the command, or let an agent repeat it"
 
-// Fail counts and logs the failure of one entry, after which the task goes on.
+// Fail counts and logs the failure of one entry, after which the task goes on. The log leaves out
+// an entry that a pause or a signal has interrupted, since there is no cause to fix.
 func (e *Env) Fail(r *Report, msg, what string, err error) {
-	e.Log.Error(msg+FailureAdvice, "name", what, "err", err)
+	if !Is(err, context.Canceled) {
+		e.Log.Error(msg+FailureAdvice, "name", what, "err", err)
+	}
 	e.Add(r, Report{Failed: 1, Error: fmt.Sprintf("%.1000s: %.1000s", what, err)})
 }
 

@@ -86,16 +86,16 @@ func (v *verification) verify(ctx context.Context, list []Check) {
 	}
 	var total activity.Amount
 	for _, c := range list {
-		total.Add(c.Copy.Size)
+		total.Add(destination.StoredBytes(c.Copy))
 	}
 	ctx, live := v.env.Show(ctx, activity.Verify, 0, total)
 	defer live.End()
-	from.Pace = func(n int) error {
+	from.Pace = v.pace
+	from.Progress = func(n int) {
 		live.Advance(n)
-		if v.pace == nil {
-			return nil
+		if activity.CauseOf(ctx).Name == "verify" { // other commands count other data
+			v.env.MeterFor(ctx).Advance(int64(n))
 		}
-		return v.pace(n)
 	}
 	for len(list) > 0 && ctx.Err() == nil {
 		n := leadingObject(list)
@@ -128,7 +128,7 @@ func (v *verification) verifyObject(ctx context.Context, from *destination.Fetch
 		if err == nil || hasBadTable {
 			_, err = from.Read(ctx, container.Discard, c.Copy)
 		}
-		live.Finish(c.Copy.Size)
+		live.Finish(destination.StoredBytes(c.Copy))
 		if err == nil {
 			event.Files++
 			event.Bytes = env.SumOf(event.Bytes, destination.StoredBytes(c.Copy))

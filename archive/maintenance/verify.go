@@ -50,7 +50,7 @@ func (m *Tasks) verify(ctx context.Context, o Options, isScheduled bool, r *env.
 		for _, c := range m.inodes.CopiesInUse(f) {
 			isDue := m.needsReading(c, o.OlderThan) || c.Verified >= began
 			if isDue && m.dir.Policy().Destinations[c.Destination] != "" && !o.leavesOut(c.Destination) {
-				meter.Expect(f.Ino, c.Size)
+				meter.Expect(c.Destination, f.Ino, destination.StoredBytes(c))
 			}
 		}
 	})()
@@ -66,11 +66,7 @@ func (m *Tasks) verify(ctx context.Context, o Options, isScheduled bool, r *env.
 		}
 		space := spill.New(m.env.Spill).OrMemory()
 		defer space.Close()
-		v := &verifier{Tasks: m, name: name, olderThan: olderThan, report: r, seen: space.NewMap()}
-		v.pace = func(n int) error {
-			m.env.Progress(int64(n))
-			return pace(n)
-		}
+		v := &verifier{Tasks: m, name: name, olderThan: olderThan, pace: pace, report: r, seen: space.NewMap()}
 		var walked env.Report
 		walkErr := v.run(ctx, o.Paths, &walked)
 		cold.Add(v.cold)
@@ -173,7 +169,7 @@ func (v *verifier) flush(ctx context.Context) error {
 		v.seen.Put(c.Copy.Object, "")
 		switch {
 		case err == nil:
-			v.env.Done(ctx, v.report, c.File.Ino, c.Copy.Size)
+			v.env.Done(ctx, v.report, c.File.Ino, c.Copy.Size, destination.StoredBytes(c.Copy))
 		case errors.Is(err, objects.ErrCold):
 			v.cold++
 		case errors.Is(err, destination.ErrStalled):

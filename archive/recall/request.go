@@ -25,18 +25,20 @@ import (
 // Batch is the released files of a bulk recall, by object.
 type Batch map[destination.Place][]format.Ino
 
-// Find returns the released files at and below the paths, and counts them.
-func Find(ctx context.Context, e *env.Env, inodes *inode.Table, paths []string, r *env.Report) (Batch, error) {
-	b := Batch{}
+// Find returns the released files at and below the paths, and their data without holes. It
+// counts them in r.
+func Find(ctx context.Context, e *env.Env, inodes *inode.Table, paths []string, r *env.Report) (Batch, int64, error) {
+	b, data := Batch{}, int64(0)
 	err := inodes.Walk(ctx, paths, inode.Brief, r, func(_ string, f *inode.File) error {
 		if at := BestPlace(inodes, f); f.Offline > 0 {
 			b[at] = append(b[at], f.Ino)
 			e.Count(r, f.Size)
+			data = env.SumOf(data, f.DataBytes())
 		}
 		return nil
 	})
 	r.Objects = int64(len(b))
-	return b, err
+	return b, data, err
 }
 
 // Cold returns how many of the objects a store must fetch first.
@@ -232,7 +234,7 @@ type Request struct {
 }
 
 // Requests returns the bulk recalls that are not done.
-func Requests(q *state.Queue) ([]Request, error) {
+func Requests(v env.Volume, q *state.Queue) ([]Request, error) {
 	list := []Request{}
 	jobs, err := q.All(state.RecallJob)
 	indexes := make(map[string]int)
@@ -242,8 +244,23 @@ func Requests(q *state.Queue) ([]Request, error) {
 			indexes[j.Group] = len(list)
 			list = append(list, Request{ID: j.Group, Position: position, Due: j.Due})
 		}
-		list[indexes[j.Group]].Files += j.Files
+		list[indexes[j.Group]].Files += j.Files - doneOf(v, q, j)
 		position += int(j.Length())
 	}
 	return list, err
+}
+
+// doneOf returns how many files of a job are back. A job stays whole until its last file is, so
+// only the files can tell. Those that cannot be read count as left.
+func doneOf(v env.Volume, q *state.Queue, j *state.Job) (done int64) {
+	if j.IsQueued() {
+		return 0
+	}
+	inos, _ := q.Inodes(j)
+	env.Together(v, inos, func(v env.Volume, _ int, ino format.Ino) {
+		if a, err := v.Peek(ino); err == nil && a.Offline == 0 {
+			done++
+		}
+	})
+	return done
 }

@@ -259,9 +259,9 @@ func (a *archiveCall) report(text string) func(archive.Report, error) error {
 	}
 }
 
-func fillReport(text string, r archive.Report) string {
-	return strings.NewReplacer("FILES", plural(r.Files, "file"), "BYTES", base(uint64(r.Bytes)),
-		"OBJECTS", plural(r.Objects, "object")).Replace(text)
+func fillReport(pattern string, r archive.Report) string {
+	return strings.NewReplacer("FILES", plural(r.Files, "file"), "BYTES", text.Size(r.Bytes),
+		"OBJECTS", plural(r.Objects, "object")).Replace(pattern)
 }
 
 func plural(n int64, noun string) string { return text.Counted(int(n), noun, noun+"s") }
@@ -402,18 +402,22 @@ A symbolic link is followed only if it is a PATH. A tree that has only links is 
 }
 
 func describePlan(p *archive.Plan) string {
-	text := fmt.Sprintf("%s, %s, in %s: about %v", plural(p.Files, "released file"), base(uint64(p.Bytes)),
+	size := text.Size(p.Bytes)
+	if data := text.Size(p.Data); data != size {
+		size += " (" + data + " without holes)"
+	}
+	line := fmt.Sprintf("%s, %s, in %s: about %v", plural(p.Files, "released file"), size,
 		plural(p.Objects, "object"), time.Duration(math.Ceil(p.Seconds))*time.Second)
 	if !p.Measured {
-		text += " at a guessed speed"
+		line += " at a guessed speed"
 	}
 	if p.Cold > 0 {
-		text += fmt.Sprintf(", after the store has fetched %d from a cold class", p.Cold)
+		line += fmt.Sprintf(", after the store has fetched %d from a cold class", p.Cold)
 	}
 	if p.Request != "" {
-		text += "\nrequest " + p.Request
+		line += "\nrequest " + p.Request
 	}
-	return text
+	return line
 }
 
 func newArchiveCancel() *cobra.Command {
@@ -648,7 +652,17 @@ path, from the oldest on. To get one of them back, give the time and the path of
 to 'scoutfs archive undelete --at'. Users other than root see only their own files.`,
 		Example: "  scoutfs archive versions /mnt/archive/home/kim/thesis/main.tex",
 		RunE: onPast(func(a *archiveCall) error {
-			return failures(a.past.Versions(a.ctx, a.args[0], func(v *archive.Version) { a.print(v, "%v", v) }))
+			width := foldWidth(a.c.OutOrStdout())
+			found := func(v *archive.Version) { a.print(v, "%s", describeVersion(v, width)) }
+			return failures(a.past.Versions(a.ctx, a.args[0], found))
 		}),
 	}
+}
+
+func describeVersion(v *archive.Version, width int) string {
+	line := v.String()
+	if len(line) > width {
+		line = strings.Replace(line, "  modified ", "\n  modified ", 1)
+	}
+	return strings.TrimSuffix(fold(line, width, "  "), "\n")
 }

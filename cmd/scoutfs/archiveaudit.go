@@ -98,7 +98,7 @@ func (a *archiveCall) printAudit() error {
 func printCensus(w io.Writer, c *archive.Census) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	row := func(name string, files, bytes int64, rest string) {
-		fmt.Fprintf(table, "%s\t%9d  %9s%s\n", name, files, base(uint64(bytes)), rest)
+		fmt.Fprintf(table, "%s\t%9d  %9s%s\n", name, files, text.Size(bytes), rest)
 	}
 	if !c.IsGood {
 		fmt.Fprintln(w)
@@ -150,7 +150,7 @@ func (a *archiveCall) printBill(by string) error {
 	for _, s := range shares {
 		name := nameOf(s.Owner)
 		if !wantsJSON(a.c) {
-			fmt.Fprintf(table, "%d\t%s\t%9d\t%9s\t%s\n", s.Owner, s.Destination, s.Files, base(uint64(s.Bytes)),
+			fmt.Fprintf(table, "%d\t%s\t%9d\t%9s\t%s\n", s.Owner, s.Destination, s.Files, text.Size(s.Bytes),
 				text.SafeName(cmp.Or(name, "-")))
 			continue
 		}

@@ -105,7 +105,7 @@ func describeSteps(s *archive.FileStatus) []string {
 func describeForecast(f *archive.Forecast) string {
 	var lines []string
 	row := func(s archive.Sum, what string) {
-		lines = append(lines, fmt.Sprintf("%10d %9s  %s", s.Files, base(uint64(s.Bytes)), what))
+		lines = append(lines, fmt.Sprintf("%10d %9s  %s", s.Files, text.Size(s.Bytes), what))
 	}
 	rowIfAny := func(s archive.Sum, what string) {
 		if s.Files > 0 {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"scoutfs/archive"
+	"scoutfs/base/text"
 )
 
 // reportDownloads prints what the policy reads from each bucket, since a cloud bills these bytes.
@@ -17,8 +18,8 @@ func (a *archiveCall) reportDownloads() ([]archive.Downloads, error) {
 			readBack = ", and each new copy once"
 		}
 		fmt.Fprintf(a.c.ErrOrStderr(), "note: by the last dump, the policy reads about %s a year from bucket %s "+
-			"(verify %s, drill %s, dump %s)%s\n", base(uint64(d.Verify+d.Drill+d.Dump)), d.Destination,
-			base(uint64(d.Verify)), base(uint64(d.Drill)), base(uint64(d.Dump)), readBack)
+			"(verify %s, drill %s, dump %s)%s\n", text.Size(d.Verify+d.Drill+d.Dump), d.Destination,
+			text.Size(d.Verify), text.Size(d.Drill), text.Size(d.Dump), readBack)
 	}
 	return list, err
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive"
+	"scoutfs/base/text"
 )
 
 func newArchiveImport() *cobra.Command {
@@ -94,6 +95,6 @@ func (a *archiveCall) importFiles(q archive.ImportOptions) (err error) {
 		}
 	}
 	a.print(r, "%s %s, %s, from source %s; %d replaced, %d unchanged, %d skipped%s", verb, plural(r.Files, "file"),
-		base(uint64(r.Bytes)), r.Source, r.Replaced, r.Unchanged, r.Skipped, more)
+		text.Size(r.Bytes), r.Source, r.Replaced, r.Unchanged, r.Skipped, more)
 	return failures(archive.Report{Failed: r.Failed, Error: r.Error}, nil)
 }

@@ -161,7 +161,7 @@ func (a *archiveCall) printLog(q archive.LogQuery, by []string) (err error) {
 // describeEvent puts a path that does not fit into the width on a line of its own.
 func describeEvent(e *archive.Event, width int) string {
 	line := fmt.Sprintf("%s  %-8s %-8s %-9s %9s", e.Time.Local().Format(time.DateTime), e.Kind,
-		text.SafeName(userName(e.Account())), cmp.Or(e.Cause, "-"), base(uint64(e.Bytes)))
+		text.SafeName(userName(e.Account())), cmp.Or(e.Cause, "-"), text.Size(e.Bytes))
 	subject := text.SafeName(e.Path)
 	switch {
 	case e.Kind == activity.Hold || e.Kind == activity.Lift:
@@ -241,7 +241,7 @@ func printSums(w io.Writer, sums []archive.LogSum, by []string, asJSON bool) err
 			project = fmt.Sprint(s.Project)
 		}
 		printRow([]string{s.Month, userName(s.User), group, project, s.Destination}, s.Kind, s.Files,
-			base(uint64(s.Bytes)))
+			text.Size(s.Bytes))
 	}
 	return table.Flush()
 }

@@ -19,8 +19,11 @@ import (
 func TestLineOfProgress(t *testing.T) {
 	const m = 1 << 20
 	for want, readings := range map[string][]archive.Progress{
-		"working for 3s":              {{}, {}},
-		"2 files, 3.00MiB, 4.00MiB/s": {{Bytes: m}, {Files: 2, Bytes: 3 * m}},
+		"working for 3s":                           {{}, {}},
+		"2 files, 3.00MiB, 4.00MiB/s":              {{Bytes: m}, {Files: 2, Bytes: 3 * m}},
+		"10 of 40 files, 25%, 10 files/s, 4s left": {{Files: 5}, {Files: 10, TotalFiles: 40}},
+		"7 files, 4 files/s":                       {{Files: 5}, {Files: 7}},
+		"40 of 40 files, finishing":                {{Files: 5}, {Files: 40, TotalFiles: 40}},
 		"5 of 20 files, 10.0MiB of 40.0MiB, 25%, 4.00MiB/s, 8s left": {
 			{Files: 4, Bytes: 8 * m}, {Files: 5, Bytes: 10 * m, TotalFiles: 20, TotalBytes: 40 * m},
 		},
@@ -74,5 +77,12 @@ func TestArchiveTablesFit(t *testing.T) {
 		if uniseg.StringWidth(line) > tableWidth || strings.Contains(line, "\x1b") {
 			t.Errorf("%q", line)
 		}
+	}
+}
+
+func TestBytesOfSmallFilesGiveNoTimeLeft(t *testing.T) {
+	readings := []archive.Progress{{}, {Bytes: 100, TotalFiles: 1000, TotalBytes: 1000}}
+	if line := describeProgress(readings, time.Second); strings.Contains(line, "left") {
+		t.Errorf("the line is %q", line)
 	}
 }

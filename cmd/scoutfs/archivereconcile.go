@@ -116,7 +116,7 @@ func describeSources(list []archive.SourceStatus) string {
 	var page strings.Builder
 	for _, s := range list {
 		line := "still needed"
-		switch size := fmt.Sprintf("%s, %s", plural(s.Files, "file"), base(uint64(s.Bytes))); {
+		switch size := fmt.Sprintf("%s, %s", plural(s.Files, "file"), text.Size(s.Bytes)); {
 		case s.CanSwitchOff:
 			line = "no file depends on it, so it can be switched off"
 		case s.IsUnchecked:

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive"
+	"scoutfs/archive/recall"
 	"scoutfs/base/text"
 	"scoutfs/daemon/health"
 )
@@ -35,6 +36,7 @@ func newArchiveStatus() *cobra.Command {
 			sources, err := a.Sources()
 			if err == nil {
 				page := describeArchive(s, health.AgentUnit(a.args[0])) + describeSources(sources)
+				page = fold(page, foldWidth(c.OutOrStdout()), fmt.Sprintf("%12s", ""))
 				a.print(struct {
 					*archive.Status
 					Sources []archive.SourceStatus `json:"sources,omitempty"`
@@ -64,28 +66,32 @@ func describeArchive(s *archive.Status, unit string) string {
 			line("", "%s FAILS: %s", name, err)
 		}
 	}
-	line("space", "%s of %s used, %.0f%%; release from %v%% down to %v%%", base(uint64(s.UsedBytes)),
-		base(uint64(s.TotalBytes)), 100*float64(s.UsedBytes)/float64(s.TotalBytes), s.High, s.Low)
+	line("space", "%s of %s used, %.0f%%; release from %v%% down to %v%%", text.Size(s.UsedBytes),
+		text.Size(s.TotalBytes), 100*float64(s.UsedBytes)/float64(s.TotalBytes), s.High, s.Low)
 	for _, t := range s.States {
-		line(t.State, "%s, %s", plural(t.Files, "file"), base(uint64(t.Bytes)))
+		line(t.State, "%s", describeTotal(t, s.IsUncounted))
+	}
+	if s.Agents == 0 {
+		line("", "these totals follow the changes only while an agent runs")
 	}
 	if s.UncheckedFiles > 0 {
 		line("unchecked", "%s, %s, without read checksums: see 'scoutfs archive ls --unchecked', and scrub them",
-			plural(s.UncheckedFiles, "file"), base(uint64(s.UncheckedBytes)))
+			plural(s.UncheckedFiles, "file"), text.Size(s.UncheckedBytes))
 	}
 	for _, o := range s.Owners {
-		line(fmt.Sprint(o.Kind, " ", o.ID), "%s online of %s", base(uint64(o.OnlineBytes)), base(uint64(o.Bytes)))
+		line(fmt.Sprint(o.Kind, " ", o.ID), "%s in files, whose online blocks take %s", text.Size(o.Bytes),
+			text.Size(o.OnlineBytes))
 	}
 	for _, d := range s.Destinations {
 		if d.Counted.IsZero() {
 			line("destination", "%s is counted by the next dump", d.Name)
 		} else {
 			line("destination", "%s holds %s, of which the present files need %s, as of %s", d.Name,
-				base(uint64(d.Bytes)), base(uint64(d.NeededBytes)), clock(d.Counted))
+				text.Size(d.Bytes), text.Size(d.NeededBytes), clock(d.Counted))
 		}
 	}
-	if s.Queued > 0 {
-		line("queue", "%s, the first due at %s", plural(s.Queued, "inode"), clock(s.OldestDue))
+	if s.Queued > 0 { // that sum counts a file once for each of its jobs
+		line("queue", "the first job is due at %s", clock(s.OldestDue))
 	}
 	line("waiting", "programs of this mount wait for %s", plural(int64(s.Waiting), "file"))
 	for _, t := range s.Transfers {
@@ -98,7 +104,8 @@ func describeArchive(s *archive.Status, unit string) string {
 		line("paused", "%v", p)
 	}
 	for _, q := range s.Requests {
-		line("request", "%s: %s left, position %d", q.ID, plural(q.Files, "file"), q.Position)
+		files := strings.TrimSpace(plural(q.Files, "file") + " left " + recall.Purpose(q.ID))
+		line("request", "%s: %s, position %d", q.ID, files, q.Position)
 	}
 	for _, t := range s.Tasks {
 		last, next := "not yet", "switched off"
@@ -117,6 +124,17 @@ func describeArchive(s *archive.Status, unit string) string {
 		line(t.Name, "%s; %s", last, next)
 	}
 	return page.String()
+}
+
+func describeTotal(t archive.Total, isUncounted bool) string {
+	amount := plural(t.Files, "file") + ", " + text.Size(t.Bytes)
+	switch {
+	case !isUncounted:
+		return amount
+	case t.Files == 0:
+		return "not counted yet"
+	}
+	return amount + " counted so far"
 }
 
 // listedFile is a line of --json. Programs expect a file on each line, so the findings of a check
@@ -139,6 +157,7 @@ func isMistake(f policyFinding) bool { return f.Severity == "mistake" }
 // list prints each file of the arguments, in the lines that describe returns.
 func (a *archiveCall) list(first listedFile, describe func(*archive.FileStatus) []string) error {
 	onlyUnchecked, _ := a.c.Flags().GetBool("unchecked") // only ls has the option
+	width := foldWidth(a.c.OutOrStdout())
 	err := failures(a.files.List(a.ctx, a.args, func(s *archive.FileStatus) error {
 		if onlyUnchecked && !s.IsUnchecked {
 			return nil
@@ -146,6 +165,9 @@ func (a *archiveCall) list(first listedFile, describe func(*archive.FileStatus) 
 		lines := describe(s)
 		for i, line := range lines {
 			lines[i] = text.SafeLine(line)
+			if isRow := i == 0 && a.c.Name() == "ls"; !isRow {
+				lines[i] = strings.TrimSuffix(fold(lines[i], width, "    "), "\n")
+			}
 		}
 		file := listedFile{s, notText([]byte(s.Path)), first.Findings, first.Downloads, first.Summary}
 		a.print(file, "%s", strings.Join(lines, "\n"))
@@ -192,7 +214,7 @@ func describeFile(s *archive.FileStatus, isWatched bool) []string {
 		}
 		copies = append(copies, c.Destination)
 	}
-	line := fmt.Sprintf("%-10s %9s  %-11s  %s", s.State, base(uint64(s.Size)), cmp.Or(strings.Join(copies, ","), "-"),
+	line := fmt.Sprintf("%-10s %9s  %-11s  %s", s.State, text.Size(s.Size), cmp.Or(strings.Join(copies, ","), "-"),
 		text.SafeName(s.Path))
 	if s.Position > 0 {
 		line += fmt.Sprintf("  (position %d in the queue)", s.Position)

@@ -99,8 +99,6 @@ func printDf(w io.Writer, lines []usage, human bool) error {
 	return err
 }
 
-func base(bytes uint64) string { return text.Size(bytes) }
-
 // dfSize formats a number of bytes as the original's df does.
 func dfSize(bytes uint64) string {
 	n, unit := text.InUnits(float64(bytes))

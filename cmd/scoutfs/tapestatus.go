@@ -15,6 +15,7 @@ import (
 	"scoutfs/archive/tape"
 	"scoutfs/archive/tape/library"
 	"scoutfs/archive/tape/scsi"
+	"scoutfs/base/text"
 	"scoutfs/daemon/tapeservice"
 )
 
@@ -74,7 +75,7 @@ whether it was read back, and the key.`,
 			const heading = "CARTRIDGE POOL STATE PLACE OBJECTS USED WRITTEN READ-BACK ERRORS"
 			return printRows(c, heading, st.Cartridges, func(t tape.Cartridge) string {
 				return strings.TrimSpace(fmt.Sprintf("%s\t%s\t%s\t%s\t%d\t%s\t%s\t%t\t%d %s", t.Name,
-					cmp.Or(t.Pool, "-"), t.State, t.Place, t.Objects, base(uint64(t.Bytes)), base(uint64(t.Written)),
+					cmp.Or(t.Pool, "-"), t.State, t.Place, t.Objects, text.Size(t.Bytes), text.Size(t.Written),
 					t.IsChecked, t.Errors, t.Fault))
 			})
 		},
@@ -86,7 +87,7 @@ func roomText(bytes int64) string {
 	if bytes == 0 {
 		return "-"
 	}
-	return base(uint64(bytes))
+	return text.Size(bytes)
 }
 
 func newTapeStatus() *cobra.Command {
@@ -111,7 +112,7 @@ func newTapeStatus() *cobra.Command {
 						cmp.Or(d.Task, "-"), d.Loads, d.Errors, d.ErrorRate(), d.Uncorrected)
 				})
 			_ = printRows(c, "\nPOOL OBJECTS USED BLANK WAITING ROOM", st.Pools, func(p tape.Pool) string {
-				return fmt.Sprintf("%s\t%d\t%s\t%d\t%d\t%s", p.Name, p.Objects, base(uint64(p.Bytes)), p.Blank,
+				return fmt.Sprintf("%s\t%d\t%s\t%d\t%d\t%s", p.Name, p.Objects, text.Size(p.Bytes), p.Blank,
 					p.Commits, roomText(p.Room))
 			})
 			filling := slices.DeleteFunc(slices.Clone(st.Cartridges), func(t tape.Cartridge) bool {
@@ -122,8 +123,8 @@ func newTapeStatus() *cobra.Command {
 					return fmt.Sprintf("%s\t%s\t%s\t%d", t.Name, t.Pool, roomText(*t.Room), t.Corrected)
 				})
 			}
-			fmt.Fprintf(out, "\nspool: %s of %s; waiting recalls: %d\n", base(uint64(st.SpoolUsed)),
-				base(uint64(st.SpoolSize)), st.Recalls)
+			fmt.Fprintf(out, "\nspool: %s of %s; waiting recalls: %d\n", text.Size(st.SpoolUsed),
+				text.Size(st.SpoolSize), st.Recalls)
 			for _, f := range tapeservice.Judge(st) {
 				fmt.Fprintf(out, "%s %s: %s\n", f.Severity, f.Code, f.Message)
 			}

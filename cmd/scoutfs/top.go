@@ -122,12 +122,12 @@ func (t *topCall) print(w io.Writer, f *health.Frame) error {
 		sum.Requests, sum.Read, sum.Written = sum.Requests+r.Requests, sum.Read+r.Read, sum.Written+r.Written
 	}
 	fmt.Fprintf(&b, "%s %s: %.0f requests/s, %s/s read, %s/s written\n", f.Time.Format(time.TimeOnly),
-		text.SafeName(t.r.Dir), sum.Requests, base(uint64(sum.Read)), base(uint64(sum.Written)))
+		text.SafeName(t.r.Dir), sum.Requests, text.Size(sum.Read), text.Size(sum.Written))
 	table := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(table, "%s\tREQ/S\tREAD/S\tWRITE/S\tMEAN\tP50\tP99\n", strings.ToUpper(t.by))
 	for _, r := range f.Rows {
-		fmt.Fprintf(table, "%s\t%.1f\t%s\t%s\t%s\t%s\t%s\n", text.SafeName(r.Name), r.Requests, base(uint64(r.Read)),
-			base(uint64(r.Written)), shortTime(r.Mean), shortTime(r.P50), shortTime(r.P99))
+		fmt.Fprintf(table, "%s\t%.1f\t%s\t%s\t%s\t%s\t%s\n", text.SafeName(r.Name), r.Requests, text.Size(r.Read),
+			text.Size(r.Written), shortTime(r.Mean), shortTime(r.P50), shortTime(r.P99))
 	}
 	_ = table.Flush() // it writes to memory
 	screen := b.String() + "\n"

@@ -128,7 +128,7 @@ func TestMetricsAndTop(t *testing.T) {
 		`^scoutfs_lock_wait_seconds_count\S+ [1-9]`, `^scoutfs_archive_agents\S+ 0$`,
 		`^scoutfs_archive_policy_valid\S+ 1$`, verified("copy1", "damaged", 0))
 
-	Archiver{Volume: v}.Do(`A run --once .; damage copy1 f; refuses '1 failure' A verify .`)
+	Archiver{Volume: v}.Do(`A run --once .; damage copy1 f; refuses '^error: ' A verify .`)
 	v.Must("upgrade", v.Mnt)
 	AwaitText(t, scrape, `^scoutfs_health_status\S+ 2$`, `^scoutfs_health_detail\{code="archive_damaged"\S+ 1$`,
 		`^scoutfs_read_bytes_total\S+ [1-9]`,

@@ -153,7 +153,8 @@ func TestArchiverPolicy(t *testing.T) {
 		mkdir scratch; for f in scratch/a b.keep young; do echo $f > $f; done
 		rule 'path = "scratch"\nno_archive = true'; rule 'name = "*.keep"\nno_release = true\ncopies = [{to = "copy2"}]'
 		rule 'name = "young"\ncopies = [{to = "copy1"}, {to = "copy2", age = "1h"}]'
-		says 'noarchive by rule 1 \(path = scratch\): never' A check scratch; says 'copy to copy1 now; copy to copy2 in ' A check young
+		says 'noarchive by rule 1 \(path = scratch\): never' A check scratch
+		says 'copy to copy1, but no agent runs; copy to copy2 in ' A check young
 		says '^warning: rule [0-9]: .*"scratc".*matches nothing' A check --policy <(sed 's/"scratch"$/"scratc"/' $policy) young
 		refuses '"path":.*"findings":.*"severity":"mistake"' A check --json --policy <(sed s/copy2/other/ $policy) young
 		cp $policy ../good; echo 'colour = 1' >> $policy
@@ -164,7 +165,7 @@ func TestArchiverPolicy(t *testing.T) {
 
 		setting by '["user"]'; mkdir q; for i in 1 2 3; do random 100k q/$i; done; chown -R 500 q; A run --once .; A release q
 		scoutfs quota-add -p . -r '1 7701,L,- 2,L,- 0,U,- D 250000 -'
-		soon says 'user 500 +0B online of 300KiB' A status
+		soon says 'user 500 +300KiB in files, whose online blocks take 0B' A status
 		refuses '1 failure.*user 500 would have more than 250000 bytes online' A stage q`)
 }
 
@@ -177,7 +178,7 @@ func TestArchiverOddFiles(t *testing.T) {
 		A run --once .; all releasable linked grown huge; test $(du -sm ../one | cut -f1) = 1; rm huge
 
 		A release grown cut; damage copy1 grown; for f in {.,..}/{grown,cut}; do fallocate -l 9000 $f; done; truncate -s 9000 cut
-		refuses '1 failure' A verify .; A run --once .; A run --once .; rm $(object copy2 grown); A verify . || true; A run --once .
+		refuses '^error: ' A verify .; A run --once .; A run --once .; rm $(object copy2 grown); A verify . || true; A run --once .
 		all released grown cut; A stage grown cut; cmp grown ../grown; cmp cut ../cut; A run --once .`)
 
 	NoError(t, "a lease", WithFile(a.On("leased"), unix.O_RDONLY, func(fd int) error {

@@ -136,7 +136,7 @@ func writeReleaseVolume(t *testing.T, s released.Set) {
 	a.Step("two files have changes that no copy has", `
 		echo appended after its copy >>changed/log
 		echo no checksum covers this >changed/doubted
-		refuses '^1 failure' A scrub --after-loss . changed/doubted`)
+		refuses '^error: changed/doubted: ' A scrub --after-loss . changed/doubted`)
 	a.Umount()
 	a.Step("pack", `
 		zstd -19 --rm `+s.Path("manifest.txt")+`
