@@ -109,6 +109,9 @@ func (objs ObjectSet) Where(keep func(objects.Info) bool) ObjectSet {
 	return kept
 }
 
+// Clone returns a new set with the same objects.
+func (objs ObjectSet) Clone() ObjectSet { return objs.Where(func(objects.Info) bool { return true }) }
+
 // SegmentCounts says how many segments each set has before its first gap, and how many bytes these
 // take.
 type SegmentCounts struct{ records *spill.Map }

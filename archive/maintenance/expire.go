@@ -195,7 +195,7 @@ func (p *repacker) expired(ctx context.Context, h *history, unused destination.O
 	idle := newIdleSet(p.space)
 	all := &doomed{objects: idle.objects}
 	for _, keep := range c.times {
-		d, err := p.olderThanTime(ctx, h, keep, unused.Where(func(objects.Info) bool { return true }))
+		d, err := p.olderThanTime(ctx, h, keep, unused.Clone())
 		if err != nil {
 			return nil, err
 		}

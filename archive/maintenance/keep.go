@@ -73,7 +73,7 @@ func (p *repacker) spareKept(ctx context.Context, h *history, idle idleSet) erro
 	if err := c.load(p); err != nil {
 		return err
 	}
-	for o := range idle.objects.Where(func(objects.Info) bool { return true }).All() {
+	for o := range idle.objects.Clone().All() {
 		if err := k.readIndex(ctx, o); err != nil {
 			return err
 		}
@@ -178,7 +178,7 @@ func (k *keeper) readIndex(ctx context.Context, o objects.Info) error {
 // readLastDumps finds the last names of the files in the objects that are left. These are in the
 // last dump that knew an object in use, or in the objects between that dump and the next one.
 func (k *keeper) readLastDumps(ctx context.Context, h *history) error {
-	open := k.idle.objects.Where(func(objects.Info) bool { return true })
+	open := k.idle.objects.Clone()
 	next := k.now.ID
 	for _, d := range slices.Backward(slices.Concat(h.foreign, h.own)) {
 		if open.IsEmpty() {

@@ -51,7 +51,7 @@ func (p *repacker) rescue(ctx context.Context, d *doomed, base *catalog.Summary,
 		return nil
 	}
 	r := &rescuer{p, d, base, make(map[format.Ino]witness)}
-	indexes := d.objects.Where(func(objects.Info) bool { return true })
+	indexes := d.objects.Clone()
 	if hasUnreadable { // the entry of an undeleted inode may be newer than base, and refer to a doomed object
 		indexes = p.unused()
 	}

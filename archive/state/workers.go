@@ -85,23 +85,19 @@ func (q *Queue) isAlive(m *WorkerInfo) bool {
 
 // checkOthers fails while a process of a release before 0.7 works on the archive.
 func (q *Queue) checkOthers() error {
-	alive, _, err := q.Workers()
-	for _, n := range alive {
-		if n.Role != "" && n.Level < oldestLevel {
-			return fmt.Errorf("process %d on %s is older than release 0.7: stop it, or upgrade it to 0.7 first: %w",
-				n.PID, n.Host, text.Explained(unix.EBUSY))
-		}
-	}
-	return err
+	return q.refuseBelow(oldestLevel, "is older than release 0.7: stop it, or upgrade it to 0.7 first")
 }
 
 // CheckAllKnowHolds fails while a process works on the archive whose repack would ignore a hold.
 func (q *Queue) CheckAllKnowHolds() error {
+	return q.refuseBelow(level, "is too old to respect a hold: upgrade it first")
+}
+
+func (q *Queue) refuseBelow(least int, why string) error {
 	alive, _, err := q.Workers()
 	for _, n := range alive {
-		if n.Role != "" && n.Level < level {
-			return fmt.Errorf("process %d on %s is too old to respect a hold: upgrade it first: %w",
-				n.PID, n.Host, text.Explained(unix.EBUSY))
+		if n.Role != "" && n.Level < least {
+			return fmt.Errorf("process %d on %s %s: %w", n.PID, n.Host, why, text.Explained(unix.EBUSY))
 		}
 	}
 	return err
