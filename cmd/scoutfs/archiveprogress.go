@@ -36,9 +36,14 @@ type console struct {
 	isDrawn  bool
 	failures int64           // the failures that were printed
 	printed  map[string]bool // recent lines; the walks of several destinations meet the same faults
+	// explained counts the errors that a part has printed, and that its task has not counted as
+	// failures yet. The key is the file and the reason.
+	explained map[string]int
 }
 
-func newConsole(w io.Writer) *console { return &console{w: w, printed: make(map[string]bool)} }
+func newConsole(w io.Writer) *console {
+	return &console{w: w, printed: make(map[string]bool), explained: make(map[string]int)}
+}
 
 // follow redraws the line until the returned function is called.
 func (c *console) follow(name string, meter *archive.Meter) (stop func()) {
@@ -159,26 +164,34 @@ func (c *console) WithGroup(string) slog.Handler { return c }
 
 // Handle implements [slog.Handler].
 func (c *console) Handle(_ context.Context, r slog.Record) error {
-	line, isFailure := sentenceOf(r)
+	line, about := sentenceOf(r)
+	isFailure := strings.HasSuffix(r.Message, archive.FailureAdvice)
 	c.above(func() {
 		if len(c.printed) >= maxPrinted {
 			clear(c.printed)
+			clear(c.explained)
 		}
-		if !c.printed[line] {
+		switch {
+		case isFailure && c.explained[about] > 0:
+			c.explained[about]--
+		case !c.printed[line]:
 			fmt.Fprintln(c.w, line)
+			c.printed[line] = true
 		}
-		c.printed[line] = true
 		if isFailure {
 			c.failures++
+		} else if r.Level == slog.LevelError && about != "" {
+			c.explained[about]++
 		}
 	})
 	return nil
 }
 
 // sentenceOf words a record like an error of other programs: the path, what has happened, and why.
-// It also reports whether the record is one of the failures that a report counts.
-func sentenceOf(r slog.Record) (line string, isFailure bool) {
-	line, isFailure = strings.CutSuffix(r.Message, archive.FailureAdvice)
+// It also returns the path and the reason alone, if the record has both. A bug report knows these
+// lines by their first word.
+func sentenceOf(r slog.Record) (line, about string) {
+	line = strings.TrimSuffix(r.Message, archive.FailureAdvice)
 	var subject, reason string
 	var details []string
 	for a := range r.Attrs {
@@ -194,8 +207,11 @@ func sentenceOf(r slog.Record) (line string, isFailure bool) {
 	if len(details) > 0 {
 		line += " (" + strings.Join(details, ", ") + ")"
 	}
-	prefix := map[slog.Level]string{slog.LevelWarn: "warning: ", slog.LevelError: "error: "}[r.Level]
-	return text.SafeLine(prefix + subject + line + reason), isFailure
+	if subject != "" && reason != "" {
+		about = subject + reason
+	}
+	prefix := map[slog.Level]string{slog.LevelInfo: "note: ", slog.LevelWarn: "warning: ", slog.LevelError: "error: "}
+	return text.SafeLine(prefix[r.Level] + subject + line + reason), about
 }
 
 // summarize keeps the error of a command from repeating the failures that were printed.

@@ -47,13 +47,16 @@ func TestFailureIsOneSentence(t *testing.T) {
 	}
 	fail("b")
 	fail("b")
+	slog.New(c).Error("a copy is damaged", "path", "c", "err", syscall.EIO)
+	fail("c")
 	const want = `error: "a\x1b[2J": cannot read a file: input/output error
 error: b: cannot read a file: input/output error
+error: c: a copy is damaged: input/output error
 `
 	if screen.String() != want {
 		t.Errorf("the screen has %s", &screen)
 	}
-	err := c.summarize(failures(archive.Report{Failed: 4, Error: "unseen"}, nil))
+	err := c.summarize(failures(archive.Report{Failed: 5, Error: "unseen"}, nil))
 	if !strings.HasSuffix(err.Error(), "unseen") {
 		t.Errorf("a failure that was not printed ends with %v", err)
 	}

@@ -20,6 +20,8 @@ level=ERROR msg=unmounted name=s3://u:SECRET@h/b destination=s3://u:SECRET@h err
 level=ERROR msg=unmounted reason="rclone /mnt/NAME --pass SECRET: exit status 1: SECRET"
 2027-01-01T01:26:46.725+0000 h1 scoutfs-fenced[12]: + ipmitool -P SECRET id=SECRET
 2027-01-01T01:26:46.725+0000 h1 scoutfs-fenced[12]: level=INFO msg="the mount is fenced" ip=192.0.2.1
+error: a: other-NAME3: a copy is damaged (kept NAME4): input/output error
+2 failures, the first: NAME5: it is lost
 level=INFO msg="changed the quorum slots" version=2 slot=1 added=true
 time=2027-01-01T01:26:46.725Z output="password=SECRET"
 SECRET
@@ -52,7 +54,7 @@ func TestLogsAreFiltered(t *testing.T) {
 	var b strings.Builder
 	Write(&b, Options{RunDir: dir, Version: "9.9"})
 	expect(b.String(), false, "SECRET", "NAME", "0x5ec4e7")
-	expect(b.String(), true, "slot=1 added=true")
+	expect(b.String(), true, "slot=1 added=true", "error: [...]: input/output error")
 	expect(b.String(), true, "scoutfs 9.9", "no volume is mounted", `msg="the policy has a mistake: [...]" term=7`,
 		`ino=12 err="open [...]: no such file or directory"`, `[12]: level=INFO msg="the mount is fenced" ip=192.0.2.1`,
 		"3 minutes]:\nscoutfs/rpc.(*Conn).seal\n\tscoutfs/rpc/conn.go:12\n", "bugreport.TestLogsAreFiltered\n")

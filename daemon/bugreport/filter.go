@@ -158,8 +158,10 @@ var (
 	// A shell that traces a script prints all arguments and variables.
 	shellTrace = regexp.MustCompile(`^(\++ [^ =]*[ =]).*`)
 	// lineHead is the time, and in the journal also the process.
-	lineHead  = regexp.MustCompile(`^(\d{4}-[\d:.TZ+-]+ \S+ scoutfs[a-z-]*\[\d+\]: )?(time=[\d:.TZ+-]+ )?`)
-	ownLine   = regexp.MustCompile(`^level=(DEBUG|INFO|WARN|ERROR) msg=`)
+	lineHead = regexp.MustCompile(`^(\d{4}-[\d:.TZ+-]+ \S+ scoutfs[a-z-]*\[\d+\]: )?(time=[\d:.TZ+-]+ )?`)
+	ownLine  = regexp.MustCompile(`^level=(DEBUG|INFO|WARN|ERROR) msg=`)
+	// A command that a timer runs prints sentences, in which a name has no certain end.
+	sentence  = regexp.MustCompile(`^(error|warning|note|\d+ failures?, the first): `)
 	goroutine = regexp.MustCompile(`^goroutine \d+ [\w= ]*\[[\w ,.()]+\]:$`)
 	// A frame loses its arguments, which can be the bytes of a key.
 	frame = regexp.MustCompile(`^([\w./*()\[\]-]+)\((?:0x[0-9a-f]+|[{}?,._ ])*\)$|` +
@@ -179,6 +181,9 @@ func (f *filter) log(log string) string {
 		switch {
 		case ownLine.MatchString(line):
 			line = f.fields(line)
+		case sentence.MatchString(line) && !f.keepsNames:
+			_, errno := cutErrno(line)
+			line = sentence.FindString(line) + hidden + errno
 		case goroutine.MatchString(line):
 			inTrace = true
 		case inTrace && frame.MatchString(line):

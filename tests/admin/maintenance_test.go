@@ -230,7 +230,7 @@ func TestPrepareEmptyDataDevice(t *testing.T) {
 
 func TestCounters(t *testing.T) {
 	v := NewVolume(t).Mount()
-	v.Sh("echo x > f; sync f")
+	v.Sh("echo x > f; sync -f f")
 	dir := filepath.Dir(v.Status("fsid"))
 	var object map[string]uint64
 	if err := json.Unmarshal([]byte(v.Must("counters", "--json", dir)), &object); err != nil {

@@ -114,7 +114,7 @@ func TestArchiverDamage(t *testing.T) {
 		A stage t/big t/d/f2; cmp t/big ../want/big; cmp t/d/f2 ../want/d/f2; says 'damaged .*copy1\(damaged\),copy2' A ls t/big
 		refuses 'it is damaged' A release t/big
 		refuses '5 failures' A verify --rate 1G .
-		refuses 'f4: the file is released and has no good copy' A run --once .
+		refuses 'f4: .*the file is released and has no good copy' A run --once .
 		A verify . t/big t/d/f2 t/d/f3; all released t/d/f3
 		rm $(object copy1 t/big); refuses 'is gone' A release t/big
 		mv ../one ../away; mkdir ../one; echo new > new; refuses 'mount its disk' A run --once .; says 'pending .* copy2 ' A ls new`)
@@ -130,7 +130,7 @@ func TestArchiverUndeleteAndRepack(t *testing.T) {
 		A run --once .; describe t | sed 's/ f 4750 / f 750 /' > ../described; rm -r t
 		says 'deleted 0 objects' A repack .
 		says 't/soft' A undelete -n t; test ! -e t
-		says 'without its set-user-id.*t/d/f3' A undelete t
+		says 't/d/f3: .*without its set-user-id' A undelete t
 		diff -a ../described <(describe t); refuses 'nothing deleted' A undelete t
 		A stage t; diff -r ../want t; A run --once .; A release t/d
 		rm t/d/f2; mv t/d t/e; A run --once .; A undelete t/e/f2; mv t/e t/d
@@ -166,7 +166,7 @@ func TestArchiverPolicy(t *testing.T) {
 		setting by '["user"]'; mkdir q; for i in 1 2 3; do random 100k q/$i; done; chown -R 500 q; A run --once .; A release q
 		scoutfs quota-add -p . -r '1 7701,L,- 2,L,- 0,U,- D 250000 -'
 		soon says 'user 500 +300KiB in files, whose online blocks take 0B' A status
-		refuses '1 failure.*user 500 would have more than 250000 bytes online' A stage q`)
+		refuses '^error: q/.*user 500 would have more than 250000 bytes online' A stage q`)
 }
 
 // What users do with their files must neither cost data nor hold up other files.

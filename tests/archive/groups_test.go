@@ -21,7 +21,7 @@ func TestArchiveProjectTotal(t *testing.T) {
 	a.Do(userHelpers + `
 		mkdir lab; chown 1000 lab; fill() { as dd if=/dev/urandom of=lab/$1 bs=1M count=$2 status=none; }
 		fill a 2; A run --now .; A release lab
-		says ' 0 +none +2M +3M +2 ' scoutfs project set lab --total 3M
+		says ' 0B +none +2.00MiB +3.00MiB +2 ' scoutfs project set lab --total 3M
 		refuses 'quota exceeded' fill b 2; A run --now .; A release lab; refuses 'quota exceeded' fill c 1
 		says '"bytes":0,"limit":0,"total_bytes":3145728,"total_limit":3145728' scoutfs project list --json .
 		A stage lab/a; says ' 2.00MiB +none +3.00MiB +3.00MiB ' scoutfs project show lab
@@ -43,12 +43,12 @@ func TestArchiveUsersCopyNow(t *testing.T) {
 	a.Do(userHelpers + `
 		soon U ls t/d; refuses 'no digest yet' U manifest t/d
 		A pause .; sleep 3; refuses 'has paused the copies' U run --now t/d; all pending t/d/a; A resume .; sleep 3
-		refuses '1 failure.*secret: only its owner' U run --now t; all releasable t/d/a; all pending t/secret
+		refuses '^error: .*secret: .*only its owner' U run --now t; all releasable t/d/a; all pending t/secret
 		says '^copied 0 files' U run --now t/d
 		echo more >> t/d/a; says '"files":1,"bytes":5005,"objects":2,"failed":0' U run --now --json t/d/a
 		A run --now .; U release t/d; alike <(U manifest t/d) <(A manifest t/d)
 		alike <(cd t/d; U manifest --json .) <(cd t/d; A manifest --json .)
-		refuses '1 failure.*secret: permission denied' U manifest t; all released t/d/a
+		refuses '^error: .*secret: .*permission denied' U manifest t; all released t/d/a
 		U manifest t/d | sha256sum -c --quiet`)
 }
 
@@ -66,7 +66,7 @@ func TestArchiveFilesFrom(t *testing.T) {
 			says 'would release 2 files' list ../crlf release -n; says 'released 2 files' list ../crlf release
 			says '"files":1' list ../nul release --json; all releasable t/objects/unnamed
 			alike <(list ../nul ls t/objects/a) <(X ls t/objects/{a,$'d\ne'})
-			refuses '1 failure.*links: it has symbolic links, but no files' X stage t/links
+			refuses '^error: .*links: .*it has symbolic links, but no files' X stage t/links
 			says 'does not follow the 1 symbolic link' X stage t/mixed
 			find t/links -xtype f -print0 | X stage --files-from -; all releasable t/objects/a
 			refuses 'staged 1 file' list <(echo t/missing; cat ../crlf) stage

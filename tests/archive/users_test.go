@@ -36,7 +36,7 @@ func TestArchiveUsers(t *testing.T) {
 	a.Do(helpers + `
 		soon U ls t/mine
 		alike <(U ls t/{mine,open,acl,empty}) <(A ls t/{mine,open,acl,empty})
-		refuses '2 failures.*closed: permission denied' U ls t
+		refuses 'closed: .*permission denied' U ls t
 		alike <(U ls t 2>/dev/null || true) <(A ls t | grep -v 'secret\|closed')
 		refuses 'staged 3 files' U stage t; all released t/secret t/closed; is releasable t/acl
 		refuses 'only its owner' U release t/open; is releasable t/open

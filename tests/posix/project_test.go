@@ -23,7 +23,7 @@ func TestProjectLimit(t *testing.T) {
 	dir := filepath.Join(a.Mnt, "p")
 	a.Sh("mkdir -p p/old outside; head -c 8192 /dev/zero | tee p/old/f >outside/f; ln -s f p/old/link")
 	out := a.Must("project", "set", dir, "--limit", "1M")
-	if !strings.HasSuffix(out, "  8K      1M     8K     none   4       none   counted  p\n") {
+	if !strings.HasSuffix(out, "  8.00KiB  1.00MiB  8.00KiB  none   4       none   counted  p\n") {
 		t.Errorf("set: %q", out)
 	}
 	df := func(want string) {

@@ -30,7 +30,8 @@ func expectSaid(a Archiver, tree string) {
 func TestStoredArchive(t *testing.T) {
 	a := openArchive(unpackVolume(t, storedArchive+"archive.tar.zst", "."))
 	a.Do(`
-		same_states() { A ls kept | sed "s|$(pwd -P)/||" | diff -a ../said/states -; }
+		without_sizes() { sed -E 's/ +[0-9.]+[KM]?i?B / /'; }
+		same_states() { alike <(without_sizes <../said/states) <(A ls kept | sed "s|$(pwd -P)/||" | without_sizes); }
 		same_states
 		refuses '^error: kept/offline/damaged: .*the checksum is wrong' A verify .
 		same_states
