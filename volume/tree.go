@@ -48,7 +48,7 @@ func (t *TreeCall) isCovered(name string, ino format.Ino) bool {
 
 // walk follows a path as far as the caller may. It passes no symbolic link, no ".." and no mount
 // point. It starts in the last directory that the path shares with the one before, as a caller with
-// that directory open could. Otherwise each entry of a deep tree would cost a lookup for each level.
+// that directory open could. Otherwise each entry of a deep tree would cost a lookup a level.
 func (t *TreeCall) walk(path string) (ino format.Ino, err error) {
 	o := t.Volume.start(t.Caller)
 	defer o.end()

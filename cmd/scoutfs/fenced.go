@@ -41,8 +41,8 @@ reads it again. The agent gets these variables in its environment:
 
 The agent must exit with 0 only if that mount cannot write any more: the mount was
 unmounted or killed, or its host is off or cut off from the devices. It does not matter
-whether the agent caused that. Any other exit code means that the agent failed, and another
-leader tries. The agent should take much less than 30 seconds. It may run for several
+whether the agent caused that. Any other exit code means that the agent failed. It then
+runs again, also on other members. It should take much less than 30 seconds. It may run for several
 mounts at the same time, for several leaders, and again for the same mount. It is killed
 when its request is gone, or when the mount is fenced in another way.
 
