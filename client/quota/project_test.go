@@ -304,8 +304,9 @@ func TestBordersAndNestedProjects(t *testing.T) {
 		n.ok(err)
 		var out bytes.Buffer
 		n.ok(quota.Print(&out, list, false))
-		if want := fmt.Sprintf("PROJECT      ONLINE  LIMIT  TOTAL  LIMIT  INODES  LIMIT  STATE    PATH\n"+
-			"%d  12K     1M     12K    none   3       none   counted  a\n", 10_000_000_000+a); out.String() != want {
+		want := fmt.Sprintf("PROJECT      ONLINE   LIMIT    TOTAL    LIMIT  INODES  LIMIT  STATE    PATH\n"+
+			"%d  12.0KiB  1.00MiB  12.0KiB  none   3       none   counted  a\n", 10_000_000_000+a)
+		if out.String() != want {
 			t.Errorf("list:\n%swant:\n%s", &out, want)
 		}
 		n.want("the root", n.tree(top).Set(quota.Change{}), syscall.EINVAL)
