@@ -115,7 +115,7 @@ func TestStatusFollowsARequest(t *testing.T) {
 func TestPauseDuringDumpLogsNoError(t *testing.T) {
 	for _, op := range []string{"store.List", "store.Put", "store.Open"} {
 		Simulate(t, func(t *testing.T, w *World) {
-			w.EditPolicy(`dump_every = "1d"`, `dump_every = "2m"`)
+			w.EditPolicy(`dump_every = "1d"`, `dump_every = "2min"`)
 			w.WriteText("f", "text")
 			w.Run(RunNow)
 			due := time.Now().Add(2 * time.Minute)

@@ -111,7 +111,7 @@ func TestBadInput(t *testing.T) {
 		r.refuses("in no slot", r.Eject(r.ctx, "B"))
 		r.refuses("other tape server", second(Start(r.config, r.open, r.log)))
 		for text, want := range map[string]string{
-			"": "drives lacks", "drive = 1": "drive is no setting", `drives = ["a", "b"]`: "need a changer",
+			"": "drives lacks", "drive = 1": "no setting drive", `drives = ["a", "b"]`: "need a changer",
 			`drives = ["a", "a"]`: "twice", "drives = ['a']\nspool_size = '5'": "less than",
 			"drives = ['a']\nspool = '/dev/null'": "no directory",
 			"drives = ['a']\nwrite_drives = 2":    "number of drives", "drives = ['a']\nwait = '1d'": "more than 12h",
