@@ -164,6 +164,26 @@ func readReleasedLog(t *testing.T, s released.Set) {
 		says '^copy2 +copy ' A log --by destination .`)
 }
 
+// keepReleasedGroup looks for what protects a group, on the volume and after a restore.
+func keepReleasedGroup(t *testing.T, s released.Set) {
+	const expectGroup = `
+		says '"total_limit":1048576' scoutfs project show --json group
+		says ' 36500d +rule 1 ' A check --policy $policy group
+		says 'reason: case 1' A hold --list group
+		A stage group
+		seq 1000 | cmp - group/case/evidence
+		refuses 'not permitted' rm group/case/evidence
+		A hold --lift group/case
+		rm -r group/case`
+	a := openArchive(unpackReleased(t, s))
+	a.Step("the volume has the group", expectGroup)
+	a.Step("the old copy is good for a file that fallocate has extended", `
+		seq 1000 >../grown; truncate -s 9000 ../grown; cmp ../grown group/grown`)
+	a.Umount()
+	restored := restoreArchive(unpackReleased(t, s), "--from ../sealed --key ../archive.key")
+	restored.Step("a restore brings the group back", expectGroup)
+}
+
 // restoreReleasedTapes restores from the cartridges and appends to them, with their catalogue and
 // with a rebuilt one.
 func restoreReleasedTapes(t *testing.T, s released.Set) {

@@ -43,6 +43,7 @@ func TestWriteReleaseData(t *testing.T) {
 		{"heal", healReleased},
 		{"heal changed files", healReleasedChanges},
 		{"read the log", readReleasedLog},
+		{"keep the group", keepReleasedGroup},
 		{"restore the tapes", restoreReleasedTapes},
 	} {
 		if !t.Run(step.name, func(t *testing.T) { step.run(t, s) }) {
@@ -125,6 +126,14 @@ func writeReleaseVolume(t *testing.T, s released.Set) {
 		}
 	}
 	NoError(t, "write", os.WriteFile(s.Path("manifest.txt"), manifest, 0o644))
+	a.Step("a group has a total, a retention and a hold", `
+		rule 'path = "group"\nkeep_deleted = "100y"\ncopies = [{ to = "copy1" }, { to = "copy2" }]'
+		mkdir -p group/case
+		seq 1000 | tee group/case/evidence >group/grown
+		scoutfs project set group --total 1M
+		A hold --reason 'case 1' group/case
+		A run --now .
+		A release group`)
 	// tar keeps neither the ctime of the source nor the fraction of its mtime.
 	a.Step("two files depend on their source", releaseTrees+`
 		A release released
@@ -133,7 +142,8 @@ func writeReleaseVolume(t *testing.T, s released.Set) {
 		printf '%s\n' path,key,offset,size one,bundle,0,70000 two,bundle,70000,9000 |
 			A import --ignore-ctime --list - ../source waiting
 		A dump .`)
-	a.Step("two files have changes that no copy has", `
+	a.Step("three files have changes that no copy has", `
+		fallocate -l 9000 group/grown
 		echo appended after its copy >>changed/log
 		echo no checksum covers this >changed/doubted
 		refuses '^error: changed/doubted: ' A scrub --after-loss . changed/doubted`)
