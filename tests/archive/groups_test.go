@@ -66,7 +66,7 @@ func TestArchiveFilesFrom(t *testing.T) {
 			says 'would release 2 files' list ../crlf release -n; says 'released 2 files' list ../crlf release
 			says '"files":1' list ../nul release --json; all releasable t/objects/unnamed
 			alike <(list ../nul ls t/objects/a) <(X ls t/objects/{a,$'d\ne'})
-			refuses '^error: .*links: .*it has symbolic links, but no files' X stage t/links
+			refuses '1 failure.*links: it has symbolic links, but no files' X stage t/links
 			says 'does not follow the 1 symbolic link' X stage t/mixed
 			find t/links -xtype f -print0 | X stage --files-from -; all releasable t/objects/a
 			refuses 'staged 1 file' list <(echo t/missing; cat ../crlf) stage

@@ -55,7 +55,7 @@ var varying = []*regexp.Regexp{
 var slowNotice = regexp.MustCompile(`(?m)^\S*(mnt|archive): .*waiting .*\n`)
 
 // figures matches numbers with their units.
-var figures = regexp.MustCompile(`[+-]?\d[\d.]*(?:[a-zA-Z]{1,2}\d*s?\b)?`)
+var figures = regexp.MustCompile(`[+-]?\d[\d.]*(?:[a-zA-Z]{1,3}\d*s?\b)?`)
 
 // Cue says what a test does about one command of a page.
 type Cue struct {
