@@ -21,6 +21,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/bench"
+	"scoutfs/cmd/cmdline"
 	"scoutfs/fusefs/fuseconn"
 )
 
@@ -53,22 +54,25 @@ of fio's too. Engines:
 
   device   batches on the file or device --filename, through the ring
            --rw=read|write|randread|randwrite|rw|randrw --bs --iodepth --numjobs
-           --size --runtime --time_based --fixedbufs=0|1 --rwmixread
-           --iodepth_batch=N operations of one caller (default all, or half from depth 64 or 64k on)
-           --noring for pread and pwrite; --fsync=N after N writes; --verify=1
+           --size --runtime --time_based --fixedbufs=0|1 --rwmixread --verify=1
+           --iodepth_batch=N operations of one caller
+                (default all, or half from depth 64 or 64k on)
+           --noring for pread and pwrite; --fsync=N after N writes
   btree    one tree in a scratch file in --directory
            --op=insert|put|lookup|next|walk --nrfiles=ITEMS --budget=BYTES
-  commit   commits of --nrfiles new files each, on a scratch volume in --directory
+  commit   commits of --nrfiles new files, on a scratch volume in --directory
   volume   calls without a kernel, on a scratch volume in --directory
            --op=create|lookup|getattr|lookupgetattr|readdirplus|unlink|walk
                 read|write|randread|randwrite
            --nrfiles --dirfiles=FILES in one directory --budget --bs --size
   path     system calls on the directory --directory of any file system
-           --op=create|stat|lookup|readdir|unlink|read|write|randread|randwrite|rw|randrw
-           --direct=0 to go through the page cache; --fsync=N after N writes; --verify=1
-           --filename for one file of any name
+           --op=create|stat|lookup|readdir|unlink
+                read|write|randread|randwrite|rw|randrw
+           --direct=0 to go through the page cache; --fsync=N after N writes
+           --verify=1; --filename for one file of any name
   archive  what archive software does on a mount of a volume
-           --op=write|release|stage|unlink|walk --nrfiles --size of each file --bs
+           --op=write|release|stage|unlink|walk
+           --nrfiles --size of each file --bs
 
 fio's engines are known too: io_uring and libaio mean device, sync, psync and pvsync path.
 JOBFILE is a job file of fio: its jobs run at the same time, up to one with stonewall.
@@ -86,6 +90,7 @@ JOBFILE is a job file of fio: its jobs run at the same time, up to one with ston
 		RunE:               func(c *cobra.Command, args []string) error { return runJobs(c, args) },
 	}
 	root.AddCommand(newNullCommand(), newSlowdiskCommand(), newFiguresCommand(), newCompareCommand())
+	root.SetHelpFunc(func(c *cobra.Command, _ []string) { fmt.Fprint(c.OutOrStdout(), cmdline.HelpPage(c)) })
 	return root
 }
 

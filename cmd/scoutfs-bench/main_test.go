@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"scoutfs/bench/figures"
+	"scoutfs/cmd/cmdline"
 )
 
 // asProgram makes the test binary act as scoutfs-bench, which compare starts for each round.
@@ -109,5 +110,22 @@ rw=readwrite
 	page, err := os.ReadFile("page.html")
 	if err != nil || !bytes.Contains(page, []byte(">16 KiB<")) || bytes.Contains(page, []byte("NaN")) {
 		t.Errorf("%v\n%s", err, page)
+	}
+}
+
+func TestHelpFits(t *testing.T) {
+	for _, command := range []string{"", "null", "slowdisk", "figures", "compare"} {
+		var page strings.Builder
+		root := newRootCommand()
+		root.SetOut(&page)
+		root.SetArgs(strings.Fields(command + " --help"))
+		if err := root.Execute(); err != nil || !strings.Contains(page.String(), "scoutfs-bench "+command) {
+			t.Errorf("the help of %q gives %v:\n%s", command, err, &page)
+		}
+		for line := range strings.Lines(page.String()) {
+			if len(line) > cmdline.HelpWidth+1 || strings.Contains(line, "[=true") {
+				t.Errorf("the help of %q has %q", command, line)
+			}
+		}
 	}
 }
