@@ -89,6 +89,13 @@ func TestSegmentedCopyResumes(t *testing.T) {
 	}
 }
 
+// attemptWithout runs a pass while a store is down, so that only the other copy reads data.
+func attemptWithout(w *World, s *simtest.Store) {
+	s.Set(simtest.Condition{Down: true})
+	_, _ = w.Attempt(RunNow)
+	s.Set(simtest.Condition{})
+}
+
 func TestAbandonedSegmentsAreDeleted(t *testing.T) {
 	for name, c := range NamedCases(map[string]struct {
 		change func(w *World)
@@ -96,13 +103,21 @@ func TestAbandonedSegmentsAreDeleted(t *testing.T) {
 	}{
 		"deleted":   {func(w *World) { w.Remove("f"); w.Run(RunNow, Task("repack")) }, 0},
 		"changed":   {func(w *World) { w.WriteAt("f", []byte("new"), 0); w.Run(RunNow) }, 8},
-		"bad chunk": {func(w *World) { w.Rot("f", 0); _, _ = w.Attempt(RunNow) }, 0},
+		"bad chunk": {func(w *World) { w.Rot("f", 0); attemptWithout(w, w.Store2) }, 0},
+		// A file that is marked as damaged is not read again, so its segments stay for now.
+		"bad chunk that the other copy finds": {func(w *World) {
+			w.Rot("f", 0)
+			attemptWithout(w, w.Store1)
+			_, _ = w.Attempt(RunNow)
+			ExpectSegments(w.T, w.Store1, 5)
+			w.Remove("f")
+			w.Run(RunNow, Task("repack"))
+		}, 0},
 		// The data differs from the stored segments, and neither the version nor a checksum tells.
 		"rotten": {func(w *World) {
 			w.RemoveXattr("f", format.FirstSums)
 			w.Rot("f", 0)
-			w.Store2.Set(simtest.Condition{Down: true})
-			_, _ = w.Attempt(RunNow)
+			attemptWithout(w, w.Store2)
 		}, 8},
 		"full": {func(w *World) { FillUp(w.Store1, SegmentBytes); _, _ = w.Attempt(RunNow) }, 0},
 	}) {

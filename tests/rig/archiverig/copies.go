@@ -276,7 +276,7 @@ func (w *World) CutFile(n int) []byte {
 }
 
 // ExpectSegments counts the segments of a store.
-func ExpectSegments(t *testing.T, s *simtest.Store, want int) {
+func ExpectSegments(t testing.TB, s *simtest.Store, want int) {
 	t.Helper()
 	if keys := s.Keys(container.SegmentPrefix); len(keys) != want {
 		t.Fatalf("the store has the segments %q, want %d", keys, want)
