@@ -147,16 +147,16 @@ func (l *logTime) UnmarshalText(b []byte) error {
 }
 
 // DecodeSettings reads another file of settings in the same way as a policy, into the struct that
-// settings points to. It refuses the values with two readings.
-func DecodeSettings(saved []byte, settings any) error {
+// settings points to. It accepts the values with two readings, which may be in force.
+func DecodeSettings(saved []byte, settings any) (UnclearValues, error) {
 	content, err := text.Decode(saved)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if err := decode(content, settings); err != nil {
-		return err
+		return nil, err
 	}
-	return refuseNew(findUnclear(content), nil)
+	return findUnclear(content), nil
 }
 
 func unmarshal(text []byte, settings any) error {

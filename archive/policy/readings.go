@@ -18,6 +18,9 @@ type unclearValue struct {
 	problem string // the setting, the value, both readings and how to write them
 }
 
+// UnclearValues are the values of a file that have two readings.
+type UnclearValues []unclearValue
+
 var (
 	longTimeKey = regexp.MustCompile(
 		`(^|\.)(keep|keep_deleted|\w+_every|release_after|verify_before_release)$|^rule\.(min|max)_age$`)
@@ -25,7 +28,7 @@ var (
 )
 
 // findUnclear returns the values with two readings in a text that the decoder has accepted.
-func findUnclear(content []byte) (list []unclearValue) {
+func findUnclear(content []byte) (list UnclearValues) {
 	walk(content, func(e element) error {
 		key := strings.ToLower(strings.Join(e.key, "."))
 		note := func(_ any, err error) {
@@ -49,8 +52,8 @@ func findUnclear(content []byte) (list []unclearValue) {
 	return list
 }
 
-// refuseNew returns an error for the first value that is not among those in force.
-func refuseNew(values, inForce []unclearValue) error {
+// RefuseNew returns an error for the first value that is not among those in force.
+func (values UnclearValues) RefuseNew(inForce UnclearValues) error {
 	inForce = slices.Clone(inForce)
 	for _, v := range values {
 		i := slices.IndexFunc(inForce, func(old unclearValue) bool { return old.problem == v.problem })
@@ -62,19 +65,22 @@ func refuseNew(values, inForce []unclearValue) error {
 	return nil
 }
 
-// RefuseUnclear fails with EINVAL if p has a value with two readings that the policy in force does
-// not have in the same setting. inForce is nil if there is none.
-func (p *Policy) RefuseUnclear(inForce *Policy) error {
-	if inForce == nil {
-		return refuseNew(p.unclear, nil)
-	}
-	return refuseNew(p.unclear, inForce.unclear)
-}
-
-// Unclear returns a line for each value with two readings.
-func (p *Policy) Unclear() (lines []string) {
-	for _, v := range p.unclear {
+// Lines returns a line for each value.
+func (values UnclearValues) Lines() (lines []string) {
+	for _, v := range values {
 		lines = append(lines, v.problem)
 	}
 	return lines
 }
+
+// RefuseUnclear fails with EINVAL if p has a value with two readings that the policy in force does
+// not have in the same setting. inForce is nil if there is none.
+func (p *Policy) RefuseUnclear(inForce *Policy) error {
+	if inForce == nil {
+		return p.unclear.RefuseNew(nil)
+	}
+	return p.unclear.RefuseNew(inForce.unclear)
+}
+
+// Unclear returns a line for each value with two readings.
+func (p *Policy) Unclear() []string { return p.unclear.Lines() }

@@ -3,16 +3,20 @@
 package tape
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/netip"
 	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
 	"scoutfs/archive/policy"
 	"scoutfs/archive/tape/scsi"
 	"scoutfs/base/text"
+	"scoutfs/host/hostdir"
 )
 
 // Config is the file /etc/scoutfs/tape.toml.
@@ -28,7 +32,17 @@ type Config struct {
 	WriteDrives int `toml:"write_drives"` // for each pool; 0 is 1
 	Wait        policy.Duration
 	VerifyEvery policy.Duration `toml:"verify_every"` // 0 is never
+
+	path    string
+	saved   []byte // the contents of the file
+	unclear policy.UnclearValues
 }
+
+// Besides objects, the spool has these files.
+const (
+	catalogFile = "catalog"
+	inForceFile = "config-in-force" // the configuration with which the server has last started
+)
 
 // ReadConfig reads and checks a configuration.
 func ReadConfig(path string) (Config, error) {
@@ -39,7 +53,8 @@ func ReadConfig(path string) (Config, error) {
 	if err != nil {
 		return c, err
 	}
-	err = policy.DecodeSettings(b, &c)
+	c.path, c.saved = path, b
+	c.unclear, err = policy.DecodeSettings(b, &c)
 	if err == nil {
 		err = c.check()
 	}
@@ -47,6 +62,27 @@ func ReadConfig(path string) (Config, error) {
 		return c, fmt.Errorf("%s: %w: see 'scoutfs tape serve --help'", path, err)
 	}
 	return c, nil
+}
+
+// putInForce refuses a value with two readings, unless the server has already run with it.
+func (c Config) putInForce(log *slog.Logger) error {
+	path := filepath.Join(c.Spool, inForceFile)
+	last, readErr := os.ReadFile(path)
+	if readErr == nil && bytes.Equal(last, c.saved) {
+		return nil
+	}
+	_, catalogErr := os.Stat(filepath.Join(c.Spool, catalogFile))
+	if readErr != nil && catalogErr == nil { // the server has run, and it is not known with what
+		last = c.saved
+	}
+	inForce, _ := policy.DecodeSettings(last, new(Config)) // a damaged copy has no values
+	if err := c.unclear.RefuseNew(inForce); err != nil {
+		return fmt.Errorf("%s: %w", c.path, err)
+	}
+	if err := hostdir.WriteDurable(path, c.saved, 0o600); err != nil { // a full disk must not stop the server
+		log.Warn("cannot keep a copy of the configuration in the spool", "err", err)
+	}
+	return nil
 }
 
 func (c Config) check() error {

@@ -3,6 +3,8 @@
 package tape
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -12,7 +14,6 @@ func TestConfigIsReadLikeThePolicy(t *testing.T) {
 	dir := t.TempDir()
 	for line, want := range map[string]string{
 		`verify_every = "6 months"`: "",
-		`verify_every = "6m"`:       "line 3: verify_every: '6m' can mean minutes or months",
 		`spool_size = "1,5G"`:       "line 3: '1,5G' has a comma",
 		`spool_size = 1G`:           "line 3: ",
 		`min_blank = "2"`:           "line 3: the value must be a whole number",
@@ -27,4 +28,43 @@ func TestConfigIsReadLikeThePolicy(t *testing.T) {
 			t.Errorf("%s: %v, want %q", line, err, want)
 		}
 	}
+}
+
+func TestUnclearValueStaysOnlyIfInForce(t *testing.T) {
+	simulate(t, shape{drives: 1, cartridges: 1}, func(r *rig) {
+		spool := r.config.Spool
+		start := func(every string) (unclear []string, _ error) {
+			content := fmt.Sprintf("drives = [%q]\nspool = %q\nverify_every = %q\n", r.config.Drives[0], spool, every)
+			path := r.t.TempDir() + "/tape.toml"
+			r.must(os.WriteFile(path, []byte(content), 0o600))
+			c, err := ReadConfig(path)
+			r.must(err)
+			s, err := Start(c, r.open, r.log)
+			if err != nil {
+				return nil, err
+			}
+			return s.Status().Unclear, s.Close()
+		}
+		const refusal = "tape.toml: line 3: verify_every: '6m' can mean minutes or months"
+		r.must(r.Close())
+		defer r.start()
+		r.refuses(refusal, second(start("6m")))
+
+		r.must(os.Remove(spool + "/" + inForceFile)) // the spool is like that of release 0.7
+		for range 2 {
+			unclear, err := start("6m")
+			r.must(err)
+			r.equal("the unclear values", len(unclear), 1)
+		}
+		r.refuses("'3m' can mean", second(start("3m")))
+		unclear, err := start("180d")
+		r.must(err)
+		r.equal("the unclear values", len(unclear), 0)
+		r.refuses(refusal, second(start("6m")))
+
+		r.must(errors.Join(os.RemoveAll(spool), os.Mkdir(spool, 0o700)))
+		for range 2 {
+			r.refuses(refusal, second(start("6m")))
+		}
+	})
 }

@@ -65,7 +65,10 @@ func Start(c Config, open func(serial string) (scsi.Device, error), log *slog.Lo
 	s := &Server{config: c, log: log, writers: map[string]*writer{}, readers: map[string]*reader{},
 		locks: map[string]chan struct{}{}, checking: map[string]bool{}, wanted: map[string]time.Time{},
 		failures: map[string]failures{}, retries: map[string]failures{}}
-	if s.catalog, err = catalog.Open(filepath.Join(c.Spool, "catalog")); err != nil {
+	if err := c.putInForce(log); err != nil {
+		return nil, err
+	}
+	if s.catalog, err = catalog.Open(filepath.Join(c.Spool, catalogFile)); err != nil {
 		return nil, err
 	}
 	if s.uploads, err = newSpool(filepath.Join(c.Spool, "tape-uploads"), c.SpoolSize.Bytes/2); err == nil {

@@ -26,6 +26,7 @@ type Status struct {
 	BytesWritten int64            `json:"written_bytes"`
 	BytesRead    int64            `json:"read_bytes"`
 	MinBlank     int              `json:"min_blank"`
+	Unclear      []string         `json:"unclear_settings,omitempty"` // the values with two readings
 }
 
 // Pool is the state of the cartridges of one destination.
@@ -106,7 +107,8 @@ func (s *Server) lineOf(c catalog.Cartridge) Cartridge {
 // Status waits for no device.
 func (s *Server) Status() *Status {
 	st := &Status{Devices: s.library.Devices(), SpoolSize: s.config.SpoolSize.Bytes, MinBlank: s.config.MinBlank,
-		BytesWritten: s.bytesWritten.Load(), BytesRead: s.bytesRead.Load(), Pools: []Pool{}}
+		BytesWritten: s.bytesWritten.Load(), BytesRead: s.bytesRead.Load(), Pools: []Pool{},
+		Unclear: s.config.unclear.Lines()}
 	st.SpoolUsed, st.IsSpoolFull = s.uploads.state()
 	recalled, _ := s.recalls.state() // each large stage fills this half, so that is not reported
 	st.SpoolUsed += recalled

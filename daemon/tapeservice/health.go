@@ -26,6 +26,7 @@ var Checks = []health.Check{
 	{Code: "tape_cartridge_resting", Severity: health.Warning, Summary: "the drives cannot use a cartridge for now"},
 	{Code: "tape_not_ready", Severity: health.Warning, Summary: "work waits for a drive or the changer"},
 	{Code: "tape_alert", Severity: health.Warning, Summary: "TapeAlert warns of a drive or of a cartridge"},
+	{Code: "tape_config_unclear", Severity: health.Warning, Summary: "a value in tape.toml has two readings"},
 }
 
 func finding(code, command, message string, args ...any) health.Finding {
@@ -88,6 +89,10 @@ func Judge(st *tape.Status) (list []health.Finding) {
 	}
 	subject = ""
 	add(st.IsSpoolFull, "tape_spool_full", "status", "copies wait for the drives, or spool_size is too small")
+	for _, line := range st.Unclear {
+		subject = line
+		add(true, "tape_config_unclear", "serve --help", "edit tape.toml and restart the server: %s", line)
+	}
 	for _, d := range st.Devices {
 		subject = d.Serial
 		add(d.NeedsCleaning, "tape_cleaning_needed", "status", "clean drive %s", d.Serial)

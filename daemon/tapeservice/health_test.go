@@ -26,6 +26,7 @@ func TestEachCode(t *testing.T) {
 	found, _ := dir.Health()
 	found = append(found, Judge(&tape.Status{
 		IsSpoolFull: true, MinBlank: 1, Pools: []tape.Pool{{}, {Blank: 1, IsStuck: true}},
+		Unclear: []string{"verify_every: '6m' can mean minutes or months"},
 		Devices: []library.Device{{}, {NeedsCleaning: true}, {Fault: "broken"}, {Waiting: "door"},
 			{Alerts: []scsi.Alert{{Flag: 36}}}},
 		Cartridges: []tape.Cartridge{{State: "unscanned"}, {State: "faulty", Objects: 1},
