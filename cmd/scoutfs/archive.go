@@ -250,6 +250,7 @@ func (a *archiveCall) reportCopies(text string) func(archive.Report, error) erro
 }
 
 // report returns a function that prints a report in a text with the words FILES, BYTES and OBJECTS.
+// INODES stands for FILES where the report also counts directories.
 func (a *archiveCall) report(text string) func(archive.Report, error) error {
 	return func(r archive.Report, err error) error {
 		if err == nil {
@@ -261,6 +262,7 @@ func (a *archiveCall) report(text string) func(archive.Report, error) error {
 
 func fillReport(pattern string, r archive.Report) string {
 	return strings.NewReplacer("FILES", plural(r.Files, "file"), "BYTES", text.Size(r.Bytes),
+		"INODES", text.Counted(int(r.Files), "file or directory", "files and directories"),
 		"OBJECTS", plural(r.Objects, "object")).Replace(pattern)
 }
 
@@ -507,7 +509,7 @@ func newArchiveDump() *cobra.Command {
 		Use: "dump MOUNT", Short: "write all names and attributes to the destinations now", Args: cobra.ExactArgs(1),
 		Example: "  scoutfs archive dump /mnt/archive",
 		RunE: onWholeVolume(func(a *archiveCall) error {
-			return a.report("dumped FILES")(a.Task(a.ctx, "dump", archive.TaskOptions{}))
+			return a.report("dumped INODES")(a.Task(a.ctx, "dump", archive.TaskOptions{}))
 		}),
 	}
 }
@@ -581,7 +583,7 @@ volume, and refuse the old volume. If the command is interrupted, run it again.
 		}
 		a.options.Dates = *dates
 		r, err := archive.RestoreAt(a.ctx, a.args[0], *from, *at, !*readOnly, a.options)
-		return a.report("restored FILES, BYTES, from OBJECTS")(r, err)
+		return a.report("restored INODES, BYTES, from OBJECTS")(r, err)
 	})
 	return c
 }

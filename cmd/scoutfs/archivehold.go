@@ -68,9 +68,9 @@ func (a *archiveCall) hold(until, reason string) error {
 	}
 	r, err := a.Hold(a.ctx, a.args[0], end, reason)
 	if r.Failed > 0 {
-		return a.report("held only FILES, so the hold is not complete")(r, err)
+		return a.report("held only INODES, so the hold is not complete")(r, err)
 	}
-	return a.report("held FILES, counting directories")(r, err)
+	return a.report("held INODES")(r, err)
 }
 
 func (a *archiveCall) lift() error {

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive"
+	"scoutfs/archive/activity"
 	"scoutfs/archive/recall"
 	"scoutfs/base/syncs"
 	"scoutfs/base/text"
@@ -83,15 +84,7 @@ func (a *archiveCall) printActivity(now *archive.Activity, isRepeated bool) erro
 func describeActivity(now *archive.Activity, width int) string {
 	const row = "%-7s %-11s %-12s %-10s %9s %9s %9s %6s\n"
 	var page strings.Builder
-	var rate, waiting int64
-	for _, t := range now.Transfers {
-		rate += t.Rate
-		if t.WaitsFor != "" {
-			waiting++
-		}
-	}
-	fmt.Fprintf(&page, "%s  %s, %d waiting, %s/s\n", now.Time.Local().Format(time.TimeOnly),
-		plural(int64(len(now.Transfers)+now.More), "transfer"), waiting, text.Size(rate))
+	fmt.Fprintf(&page, "%s  %s\n", now.Time.Local().Format(time.TimeOnly), sumUpActivity(now))
 	if len(now.Transfers) > 0 {
 		fmt.Fprintf(&page, row, "KIND", "HOST", "DESTINATION", "USER", "DONE", "SIZE", "RATE/S", "LEFT")
 	}
@@ -112,6 +105,32 @@ func describeActivity(now *archive.Activity, width int) string {
 		page.WriteString(fold("  "+describeSubject(&t, width-2), width, "  "))
 	}
 	return page.String()
+}
+
+// sumUpActivity is the first line of top. The row of a pause is no transfer, and it is not known
+// how many wait for its end.
+func sumUpActivity(now *archive.Activity) string {
+	var rate, waiting int64
+	transfers, isPaused := int64(now.More), false
+	for _, t := range now.Transfers {
+		if t.WaitsFor == activity.ForResume {
+			isPaused = true
+			continue
+		}
+		transfers++
+		rate += t.Rate
+		if t.WaitsFor != "" {
+			waiting++
+		}
+	}
+	parts := []string{plural(transfers, "transfer")}
+	if waiting > 0 || !isPaused {
+		parts = append(parts, fmt.Sprintf("%d waiting", waiting))
+	}
+	if isPaused {
+		parts = append(parts, "copies paused")
+	}
+	return strings.Join(append(parts, text.Size(rate)+"/s"), ", ")
 }
 
 // describeSubject says which files a transfer has, and what it waits for.
@@ -241,7 +260,7 @@ func (a *archiveCall) printPauses() error {
 	for _, p := range pauses {
 		lines = append(lines, p.String())
 	}
-	a.print(map[string]any{"pauses": append([]archive.Pause{}, pauses...)}, "%s",
-		cmp.Or(strings.Join(lines, "\n"), "nothing is paused"))
+	page := fold(cmp.Or(strings.Join(lines, "\n"), "nothing is paused"), foldWidth(a.c.OutOrStdout()), "  ")
+	a.print(map[string]any{"pauses": append([]archive.Pause{}, pauses...)}, "%s", strings.TrimSuffix(page, "\n"))
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"scoutfs/archive"
+	"scoutfs/archive/activity"
 	"scoutfs/daemon/health"
 	"scoutfs/mount"
 )
@@ -92,5 +93,19 @@ func TestVersionNamesOneZone(t *testing.T) {
 	words := strings.Fields((&archive.Version{Time: at.UTC(), Modified: at.In(time.FixedZone("", 3600))}).String())
 	if zone := at.Format("Z07:00"); !strings.HasSuffix(words[0], zone) || !strings.HasSuffix(words[5], zone) {
 		t.Errorf("the line is %q", words)
+	}
+}
+
+func TestPauseIsNoTransfer(t *testing.T) {
+	pause := archive.Transfer{Kind: activity.Copy, WaitsFor: activity.ForResume}
+	queued := archive.Transfer{Kind: activity.Recall, WaitsFor: activity.ForTurn}
+	for want, rows := range map[string][]archive.Transfer{
+		"0 transfers, 0 waiting, 0B/s":               nil,
+		"0 transfers, copies paused, 0B/s":           {pause},
+		"1 transfer, 1 waiting, copies paused, 0B/s": {queued, pause},
+	} {
+		if got := sumUpActivity(&archive.Activity{Transfers: rows}); got != want {
+			t.Errorf("top begins with %q, want %q", got, want)
+		}
 	}
 }
