@@ -221,6 +221,11 @@ type flagCall struct {
 	appends      bool
 }
 
+// appendsByFlag reports whether the call appends although its WRITEs do not say so.
+func (c flagCall) appendsByFlag() bool {
+	return c.flag == unix.RWF_APPEND && c.handle&unix.O_APPEND == 0
+}
+
 var flagCalls = []flagCall{
 	{"RWF_APPEND", rdwr, unix.RWF_APPEND, true},
 	{"RWF_APPEND-O_WRONLY", unix.O_WRONLY, unix.RWF_APPEND, true},
@@ -234,14 +239,14 @@ var flagCalls = []flagCall{
 // TestAppendFlags makes such calls after another host has moved the end of the file, or has not.
 func TestAppendFlags(t *testing.T) {
 	const first = 100
-	lengths := []int{4, 6000, 2 << 20}
-	if testing.Short() || Emulated {
-		lengths = lengths[:2]
-	}
 	forHostPairs(t, func(t *testing.T, p hostPair) {
 		for _, c := range flagCalls {
 			if c.flag == unix.RWF_NOAPPEND && KernelBefore(6, 9) { // the kernel lacks it
 				continue
+			}
+			lengths := []int{4, 6000, 2 << 20}
+			if testing.Short() && !c.appendsByFlag() || Emulated {
+				lengths = lengths[:2]
 			}
 			p.run(t, c.name, func(t *testing.T, p hostPair) {
 				for _, end := range []int{first, first + 50, first + 2*PageSize, first - 50} {
@@ -295,8 +300,7 @@ func (c flagCall) try(p hostPair, first, end, off, n int) error {
 // or be short, and must then work when it is repeated.
 func (c flagCall) write(fd int, data []byte, off int, stale bool) error {
 	n, err := unix.Pwritev2(fd, [][]byte{data}, int64(off), c.flag)
-	mayRepeat := stale && c.flag == unix.RWF_APPEND && c.handle&unix.O_APPEND == 0
-	if mayRepeat && n < len(data) && (err == nil || err == unix.EINTR) {
+	if stale && c.appendsByFlag() && n < len(data) && (err == nil || err == unix.EINTR) {
 		return c.write(fd, data[max(n, 0):], off, false)
 	}
 	if n != len(data) {

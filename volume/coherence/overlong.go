@@ -58,6 +58,12 @@ func (a *transfers) noteReturnOf(ino format.Ino, w lateWrite) {
 // away from the pages for which the append may wait. lk is nil if the call has lost its lock.
 func (c *Call) AppendedEarly(lk *lock.Lock, ino format.Ino) {
 	c.Rules.Refs.doubt(ino)
+	c.LowerEnd(lk, ino)
+}
+
+// LowerEnd corrects a size that may be too great during a WRITE, as far as the kernel allows that.
+// If the WRITE ends with errOldEnd, the repeated call then begins at the right end.
+func (c *Call) LowerEnd(lk *lock.Lock, ino format.Ino) {
 	if !c.Buffered && lk != nil {
 		c.correct(lk, ino, false)
 	}
