@@ -323,7 +323,7 @@ func (s cutService) CommitLogTrees(ctx context.Context, lt *format.LogTrees) err
 	return err
 }
 
-// cutWhile returns images of the disks while fn runs and all is committed again and again. Some are
+// cutWhile returns images of the disks while fn runs and all is synced again and again. Some are
 // from metadata writes, each as likely as any other. The last image is from right after the first
 // commit that has freed data, which is in the middle of the work.
 func (m *cutMount) cutWhile(t *testing.T, rng *rand.Rand, most int, fn func()) (images []crashImage) {
@@ -364,7 +364,7 @@ func (m *cutMount) cutWhile(t *testing.T, rng *rand.Rand, most int, fn func()) (
 	fn()
 	done.Store(true)
 	wg.Wait()
-	ok(t, m.v().Fsync(root, rootIno))
+	ok(t, m.v().Commit(root)) // each fsync may have written only a record
 	m.w.meta.OnWrite(nil)
 	mu.Lock()
 	defer mu.Unlock()
