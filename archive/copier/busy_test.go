@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -165,10 +166,12 @@ func TestMixedCopyIsNotAdopted(t *testing.T) {
 		time.Sleep(time.Second)
 		ino, p := w.Stat("f").Ino, w.Process()
 		var beforeWrite func() *Node
-		hasSums := false // earlier reads only give the file its checksums
+		var hasSums atomic.Bool // earlier reads only give the file its checksums
 		p.SetHook(func(c simtest.Call, do func() error) error {
-			hasSums = hasSums || c.Op == "Gaps"
-			if c.Op == "ReadOnline" && c.Ino == ino && hasSums && beforeWrite == nil {
+			if c.Op == "Gaps" {
+				hasSums.Store(true)
+			}
+			if c.Op == "ReadOnline" && c.Ino == ino && hasSums.Load() && beforeWrite == nil {
 				beforeWrite = w.Snapshot()
 				f.Transact()
 			}
