@@ -32,8 +32,9 @@ func (r *round) planBusy(ctx context.Context, t *inode.Table, it *item) (err err
 	it.anyVersion = true
 	hasChanged := it.err == unix.ESTALE
 	watchesAppends := (hasChanged || !isCompared(t, it)) && t.WatchAppends(it.File)
-	// Reads give no checksums to a file that has changed since the start of its copy.
-	isChanging := hasChanged || r.env.Since(time.Unix(it.Mtime[0], 0)) < restTime
+	// Reads give no checksums to a file that has changed since the start of its copy. A program
+	// can set the mtime back, so the ctime decides.
+	isChanging := hasChanged || r.env.Since(it.Touched()) < restTime
 	if isChanging && !isCompared(t, it) {
 		t.FillSums(ctx, it.File, true)
 	}

@@ -62,6 +62,22 @@ func TestGrowingFileGetsExactCopies(t *testing.T) {
 	})
 }
 
+func TestGrowingFileWithOldMtimeIsHealed(t *testing.T) {
+	Simulate(t, func(t *testing.T, w *World) {
+		f := w.NewBusyFile("f", 1<<20+5000)
+		f.BackUpDuring(func() {
+			f.Log()
+			w.Touch("f", time.Unix(1000, 0))
+		})
+		f.Log()
+		w.Rot("f", 300_000)
+		if r := w.Run(Task("scrub")); r.Objects != 1 {
+			t.Fatalf("the scrub gives %+v", r)
+		}
+		w.ExpectData("f", f.Data())
+	})
+}
+
 func TestOverwrittenFileKeepsItsLastExactCopy(t *testing.T) {
 	testenv.Slow(t)
 	withBusyFiles(t, func(t *testing.T, w *World, f *BusyFile) {
