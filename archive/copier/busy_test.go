@@ -78,6 +78,23 @@ func TestGrowingFileWithOldMtimeIsHealed(t *testing.T) {
 	})
 }
 
+// The copies to both destinations find the damage at different versions, and only one marks it.
+func TestDamageOfGrowingFileIsNamedClearly(t *testing.T) {
+	Simulate(t, func(t *testing.T, w *World) {
+		f := w.NewBusyFile("f", 1<<20+5000)
+		f.BackUpDuring(f.Log)
+		f.Log()
+		w.Rot("f", 300_000)
+		p := f.Disturbed(f.Log)
+		if FailureOf(RunIn(p, BackUpOnly)) == nil {
+			t.Error("the backup succeeds")
+		}
+		if log := p.Log(); !strings.Contains(log, "scrub' heals it") || strings.Contains(log, "stale file handle") {
+			t.Errorf("the backup says:\n%s", log)
+		}
+	})
+}
+
 func TestOverwrittenFileKeepsItsLastExactCopy(t *testing.T) {
 	testenv.Slow(t)
 	withBusyFiles(t, func(t *testing.T, w *World, f *BusyFile) {

@@ -360,7 +360,9 @@ func (r *round) handleDataFault(it *item) bool {
 		if err == nil {
 			err = it.DamageError()
 		}
-		r.env.Fail(r.report, "a file is damaged", it.Path(), err)
+		if err != unix.ESTALE { // the next try sees what has overtaken this finding
+			r.env.Fail(r.report, "a file is damaged", it.Path(), err)
+		}
 		r.again = append(r.again, it)
 	case destination.IsLost(it.err):
 		if it.input != nil {
