@@ -164,6 +164,8 @@ func readReleasedLog(t *testing.T, s released.Set) {
 		says '^copy2 +copy ' A log --by destination .`)
 }
 
+func TestReleasedGroup(t *testing.T) { released.Each(t, released.Groups, keepReleasedGroup) }
+
 // keepReleasedGroup looks for what protects a group, on the volume and after a restore.
 func keepReleasedGroup(t *testing.T, s released.Set) {
 	const expectGroup = `

@@ -34,6 +34,7 @@ const (
 	Checksums Feature = 5
 	Changes   Feature = 6 // checksums that outlast a change, undecided damage, the witness and streams
 	AuditLog  Feature = 7 // also a timetable, and the limits of downloads
+	Groups    Feature = 8 // a hold, a total limit and a rule's retention
 )
 
 // CartridgeRecords is the capacity of the stored cartridges.
