@@ -67,7 +67,7 @@ func TestArchiveDisplaysOnTerminal(t *testing.T) {
 		soon says paused $U scoutfs archive ls file
 		fits 'next: copy to copy1.*, but the administrator has paused it' $U scoutfs archive ls file
 		fits 'copy to copy2.*, but the administrator has paused it' 'scoutfs archive check file 2> /dev/null'
-		fits '1 waiting.* - - - - waits for the end of the pause' $U scoutfs archive top -n 1 .
+		fits '0 transfers, copies paused.* - - - - waits for the end of the pause' $U scoutfs archive top -n 1 .
 		soon says archive_paused sh -c 'scoutfs health -p .; true'
 		fits 'paused until .scoutfs archive resume' scoutfs health -p .`)
 }
