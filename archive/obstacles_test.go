@@ -115,13 +115,14 @@ func TestStatusFollowsARequest(t *testing.T) {
 func TestPauseDuringDumpLogsNoError(t *testing.T) {
 	for _, op := range []string{"store.List", "store.Put", "store.Open"} {
 		Simulate(t, func(t *testing.T, w *World) {
-			w.EditPolicy(`dump_every = "1d"`, `dump_every = "2min"`)
+			// An agent also lists the dumps each minute, so the dump is due between two of those.
+			w.EditPolicy(`dump_every = "1d"`, `dump_every = "150s"`)
 			w.WriteText("f", "text")
 			w.Run(RunNow)
-			due := time.Now().Add(2 * time.Minute)
+			beforeDump := time.Now().Add(140 * time.Second)
 			var isReached atomic.Bool
 			p := w.Hooked(func(c simtest.Call, do func() error) error {
-				if c.Op == op && strings.HasPrefix(c.Name, destination.DumpsPrefix) && time.Now().After(due) {
+				if c.Op == op && strings.HasPrefix(c.Name, destination.DumpsPrefix) && time.Now().After(beforeDump) {
 					isReached.Store(true)
 					time.Sleep(20 * time.Second)
 				}
