@@ -57,7 +57,7 @@ func newUsedVolume(t *testing.T, clients int) *usedVolume {
 	u.p = u.processOf(u.m)
 	u.synced = u.put("synced", 0)
 	u.must(u.m.Volume().Fsync(root, u.synced))
-	time.Sleep(time.Minute)
+	time.Sleep(time.Minute + 333*time.Millisecond) // the mount's timers must not expire at the same time
 	return u
 }
 
