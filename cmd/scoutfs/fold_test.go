@@ -19,6 +19,7 @@ import (
 // Each display fits, and has all the words that it has in a pipe.
 func TestDisplaysFitTerminal(t *testing.T) {
 	long := strings.Repeat("the volume's destination doesn't answer ", 5)
+	version := &archive.Version{Time: time.Now(), Modified: time.Now(), Path: "/mnt/f"}
 	for name, show := range map[string]func(width int) string{
 		"status": func(width int) string {
 			return fold(describeArchive(&archive.Status{PolicyError: long}, ""), width, " ")
@@ -38,7 +39,7 @@ func TestDisplaysFitTerminal(t *testing.T) {
 			return b.String()
 		},
 		"versions": func(width int) string {
-			return describeVersion(&archive.Version{Time: time.Now(), Modified: time.Now(), Path: "/mnt/f"}, width)
+			return describeVersion(version, width)
 		},
 	} {
 		whole, folded := show(math.MaxInt), show(tableWidth)
