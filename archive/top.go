@@ -130,8 +130,7 @@ func (a *Archive) topOf(ctx context.Context, uid uint32) (*Activity, error) {
 	isUser := func(id *uint32) bool { return id != nil && *id == uid }
 	own := &Activity{Time: now.Time, Transfers: []Transfer{}}
 	for _, t := range now.Transfers {
-		concernsAll := t.Kind == activity.Copy && t.Host == "" // a pause, or a destination that fails
-		if !isUser(t.Owner) && !isUser(t.User) && !concernsAll {
+		if !isUser(t.Owner) && !isUser(t.User) && !t.IsObstacle() {
 			continue
 		}
 		if !isUser(t.Owner) {

@@ -33,6 +33,10 @@ type Transfer struct {
 	WaitsFor    string    `json:"waits_for,omitempty"`
 }
 
+// IsObstacle reports whether the row is no transfer, but a pause or a failing destination. It is
+// not known how many copies wait for it.
+func (t *Transfer) IsObstacle() bool { return t.Kind == Copy && t.Host == "" }
+
 // What a transfer can wait for.
 const (
 	ForTurn        = "its turn"

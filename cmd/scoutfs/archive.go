@@ -626,9 +626,9 @@ Users other than root get only their own files, in directories to which they may
 		case c.Flags().Changed("to") && (at.IsZero() || *to == ""):
 			return usagef("--to needs a directory, and the option --at")
 		case at.IsZero():
-			return a.report("FILES, BYTES")(a.past.Undelete(a.ctx, a.args[0], *dryRun, found))
+			return a.report("INODES, BYTES")(a.past.Undelete(a.ctx, a.args[0], *dryRun, found))
 		}
-		return a.report("FILES, BYTES")(a.past.UndeleteAt(a.ctx, a.args[0], *at, *to, *dryRun, found))
+		return a.report("INODES, BYTES")(a.past.UndeleteAt(a.ctx, a.args[0], *at, *to, *dryRun, found))
 	})
 	return c
 }

@@ -84,7 +84,7 @@ func (a *archiveCall) printActivity(now *archive.Activity, isRepeated bool) erro
 func describeActivity(now *archive.Activity, width int) string {
 	const row = "%-7s %-11s %-12s %-10s %9s %9s %9s %6s\n"
 	var page strings.Builder
-	fmt.Fprintf(&page, "%s  %s\n", now.Time.Local().Format(time.TimeOnly), sumUpActivity(now))
+	page.WriteString(fold(now.Time.Local().Format(time.TimeOnly)+"  "+sumUpActivity(now), width, "  "))
 	if len(now.Transfers) > 0 {
 		fmt.Fprintf(&page, row, "KIND", "HOST", "DESTINATION", "USER", "DONE", "SIZE", "RATE/S", "LEFT")
 	}
@@ -107,29 +107,40 @@ func describeActivity(now *archive.Activity, width int) string {
 	return page.String()
 }
 
-// sumUpActivity is the first line of top. The row of a pause is no transfer, and it is not known
-// how many wait for its end.
+// sumUpActivity is the first line of top.
 func sumUpActivity(now *archive.Activity) string {
-	var rate, waiting int64
-	transfers, isPaused := int64(now.More), false
+	var rate, waiting, paused, failing int64
+	transfers, isAllPaused := int64(now.More), false
 	for _, t := range now.Transfers {
-		if t.WaitsFor == activity.ForResume {
-			isPaused = true
-			continue
+		switch {
+		case !t.IsObstacle():
+			transfers++
+			rate += t.Rate
+			if t.WaitsFor != "" {
+				waiting++
+			}
+		case t.WaitsFor == activity.ForDestination:
+			failing++
+		case t.Destination == "":
+			isAllPaused = true
+		default:
+			paused++
 		}
-		transfers++
-		rate += t.Rate
-		if t.WaitsFor != "" {
-			waiting++
-		}
+	}
+	var obstacles []string
+	if isAllPaused {
+		obstacles = append(obstacles, "copies paused")
+	} else if paused > 0 {
+		obstacles = append(obstacles, plural(paused, "destination")+" paused")
+	}
+	if failing > 0 {
+		obstacles = append(obstacles, plural(failing, "destination")+" failing")
 	}
 	parts := []string{plural(transfers, "transfer")}
-	if waiting > 0 || !isPaused {
+	if waiting > 0 || len(obstacles) == 0 {
 		parts = append(parts, fmt.Sprintf("%d waiting", waiting))
 	}
-	if isPaused {
-		parts = append(parts, "copies paused")
-	}
+	parts = append(parts, obstacles...)
 	return strings.Join(append(parts, text.Size(rate)+"/s"), ", ")
 }
 

@@ -97,13 +97,18 @@ func TestVersionNamesOneZone(t *testing.T) {
 	}
 }
 
-func TestPauseIsNoTransfer(t *testing.T) {
+func TestObstacleIsNoTransfer(t *testing.T) {
 	pause := archive.Transfer{Kind: activity.Copy, WaitsFor: activity.ForResume}
+	pauseOfOne := archive.Transfer{Kind: activity.Copy, Destination: "tape", WaitsFor: activity.ForResume}
+	failure := archive.Transfer{Kind: activity.Copy, Destination: "nas", WaitsFor: activity.ForDestination}
+	running := archive.Transfer{Kind: activity.Copy, Host: "node1", Destination: "bucket", Rate: 100}
 	queued := archive.Transfer{Kind: activity.Recall, WaitsFor: activity.ForTurn}
 	for want, rows := range map[string][]archive.Transfer{
 		"0 transfers, 0 waiting, 0B/s":               nil,
 		"0 transfers, copies paused, 0B/s":           {pause},
-		"1 transfer, 1 waiting, copies paused, 0B/s": {queued, pause},
+		"1 transfer, 1 waiting, copies paused, 0B/s": {queued, pause, pauseOfOne},
+		"1 transfer, 1 destination paused, 100B/s":   {running, pauseOfOne},
+		"0 transfers, 1 destination failing, 0B/s":   {failure},
 	} {
 		if got := sumUpActivity(&archive.Activity{Transfers: rows}); got != want {
 			t.Errorf("top begins with %q, want %q", got, want)
