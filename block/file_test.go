@@ -125,7 +125,8 @@ func TestRingAndRegisteredBuffersAreUsed(t *testing.T) {
 		t.Fatal(err)
 	}
 	after := block.RingMetrics()
-	if strings.Contains(f.Engine(), "io_uring") && after.Batches == before.Batches {
+	hasRingForBatches := strings.HasPrefix(f.Engine(), "io_uring") // single operations are named second
+	if hasRingForBatches && after.Batches == before.Batches {
 		t.Errorf("batch did not go through a ring: %+v", after)
 	}
 	if after.Buffers == 0 || after.Unfixed > 0 {
